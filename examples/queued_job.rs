@@ -65,7 +65,6 @@ struct App {
 
 /// The input of the job, which is stored as JSON.
 #[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 struct Payout {
     id: String,
     cents: i64,

@@ -73,7 +73,7 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
         r#"route="POST /shows/{show}" worker_routes=["POST /shows/{id}"]"#,
         "this handler stores no requests",
         "is not read back from JSON unchanged",
-        "has members that this code drops",
+        "so it waits for a release that reads it",
         "answered key=Key(",
         "no response yet",
         "stands for another request",
@@ -205,7 +205,8 @@ async fn miswire_a_worker() -> Result<(), BoxError> {
     };
     let stored = StoredRequest::new("POST /shows/{show}", "body-secret")?;
     assert!(prepared.store_request(stored).run(work).await.is_err());
-    let handler = idem::Idempotency::new(engine, |_| None).never_finished().resumable(async |_: Operation| "sold");
+    let handler =
+        idem::Idempotency::new(engine, |_| None).never_finished().resumable(async |_: Operation| "sold");
     Worker::new(&store).grace(Duration::ZERO).route("POST /shows/{id}", &handler, ()).pass().await?;
     Ok(())
 }

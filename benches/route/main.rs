@@ -48,7 +48,11 @@ const WAYS: [Way; 6] = [
     Way { name: "bare", route: |_| post(charge), keys: u64::MAX },
     Way { name: "at_most_once", route: |idem| post(idem.at_most_once(charge)), keys: u64::MAX },
     Way { name: "repeatable", route: |idem| post(idem.repeatable(charge)), keys: u64::MAX },
-    Way { name: "resumable", route: |idem| post(idem.clone().never_finished().resumable(complete)), keys: u64::MAX },
+    Way {
+        name: "resumable",
+        route: |idem| post(idem.clone().never_finished().resumable(complete)),
+        keys: u64::MAX,
+    },
     Way { name: "a layer", route: |idem| post(charge).layer(idem.layer()), keys: u64::MAX },
     Way { name: "a replay", route: |idem| post(idem.at_most_once(charge)), keys: 1 },
 ];

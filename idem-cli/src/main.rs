@@ -42,7 +42,6 @@ use idem_console::{
 };
 use idem_core::{BoxError, admin::Search, error::Invalid};
 use idem_postgres::{Hosts, PostgresStore, Settings};
-use idem_sqlite::SqliteStore;
 use sqlx::{
     ConnectOptions as _, Connection as _, PgConnection,
     postgres::{PgConnectOptions, PgPoolOptions},
@@ -233,11 +232,10 @@ async fn open_desk(database: &Database, needs_rows: bool) -> Result<Desk, BoxErr
     let desk = if database.demo {
         Desk::new(Demo::start().await?)
     } else if sqlite::is_chosen(database) {
-        let (keys, store) = (keyring::of(database)?, sqlite::store(database).await?);
-        Desk::new(keys.into_iter().fold(store, SqliteStore::encrypted))
+        Desk::new(sqlite::store_with(database, keyring::of(database)?).await?)
     } else {
-        let (keys, store) = (keyring::of(database)?, store(database).await?);
-        Desk::new(keys.into_iter().fold(store, PostgresStore::encrypted))
+        let settings = keyring::of(database)?.into_iter().fold(Settings::new(), Settings::keyring);
+        Desk::new(store(database, settings).await?)
     };
     match HiddenRows::of(&desk).await {
         Some(HiddenRows::All(cause)) if needs_rows => return Err(cause.into()),
@@ -252,12 +250,12 @@ async fn open(database: &Database) -> Result<Box<dyn Search>, BoxError> {
     if sqlite::is_chosen(database) {
         return Ok(Box::new(sqlite::store(database).await?));
     }
-    Ok(Box::new(store(database).await?))
+    Ok(Box::new(store(database, Settings::new()).await?))
 }
 
 /// Connects, and refuses tables that this version cannot use. A role that may only read can look.
-async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
-    let store = connect(database, Settings::new()).await?;
+async fn store(database: &Database, settings: Settings) -> Result<PostgresStore, BoxError> {
+    let store = connect(database, settings).await?;
     if !store.needs_migration().await? {
         return Ok(store);
     }
@@ -281,7 +279,7 @@ async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
 async fn connect(database: &Database, settings: Settings) -> Result<PostgresStore, BoxError> {
     let pool = PgPoolOptions::new().max_connections(2).acquire_timeout(ANSWERS_WITHIN);
     let (hosts, _) = reach(database).await?;
-    let mut settings = settings.call_timeout(LONGEST_READ)?;
+    let mut settings = settings.for_command().call_timeout(LONGEST_READ)?;
     if let Some(schema) = &database.schema {
         settings = settings.schema(schema)?;
     }

@@ -6,7 +6,7 @@ use std::{
     path::{self, Path},
 };
 
-use idem_core::{BoxError, error::Invalid};
+use idem_core::{BoxError, encryption::Keyring, error::Invalid};
 use idem_sqlite::{Settings, SqliteStore};
 use sqlx::{ConnectOptions as _, SqliteConnection, sqlite::SqliteConnectOptions};
 
@@ -64,9 +64,16 @@ async fn file(url: &str) -> Result<SqliteConnection, BoxError> {
 }
 
 pub(crate) async fn store(database: &Database) -> Result<SqliteStore, BoxError> {
+    store_with(database, None).await
+}
+
+pub(crate) async fn store_with(database: &Database, keys: Option<Keyring>) -> Result<SqliteStore, BoxError> {
     let url = url(database)?;
     file(url).await?;
-    Ok(SqliteStore::connect(url).await?)
+    Ok(match keys {
+        Some(keys) => SqliteStore::connect_encrypted(url, keys).await?,
+        None => SqliteStore::connect(url).await?,
+    })
 }
 
 pub(crate) async fn check(database: &Database) -> Output {

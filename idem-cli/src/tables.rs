@@ -2,7 +2,7 @@
 
 use humantime::Duration;
 use idem_core::{admin::Admin, encryption::Keyring, error::StoreError, store::MAX_SPAN};
-use idem_postgres::{Distribution, PostgresStore, Replication, Settings, Warning};
+use idem_postgres::{Checked, Distribution, PostgresStore, Replication, Settings, Warning};
 
 use crate::{Output, arguments::Database, connect, exit, keyring};
 
@@ -17,7 +17,7 @@ pub(crate) async fn check(store: &PostgresStore, keys: Option<Keyring>) -> Outpu
     let checked = store.check().await?;
     let shards = shards(checked.distribution);
     if checked.warnings.contains(&Warning::StandbyAbsent) {
-        return Err(advice(Warning::StandbyAbsent).into());
+        return Err(Warning::StandbyAbsent.to_string().into());
     }
     let standby = match checked.replication {
         Replication::Synchronous => "Commits wait for a synchronous standby.\n",
@@ -25,9 +25,7 @@ pub(crate) async fn check(store: &PostgresStore, keys: Option<Keyring>) -> Outpu
         Replication::None => "This role sees no standby.\n",
         _ => "",
     };
-    let warnings =
-        checked.warnings.iter().map(|warning| format!("warning: {warning:?}: {}\n", advice(*warning)));
-    let warnings = warnings.collect::<Vec<_>>().concat();
+    let warnings = warnings(&checked);
     let limit = checked.connection_limit.filter(|limit| *limit < TWO_POOLS).map(|limit| {
         format!(
             "This role may open only {limit} connections: the pools of all processes have to fit into them.\n"
@@ -63,57 +61,18 @@ pub(crate) fn with_remedy(error: &str) -> String {
     ours.map_or_else(|| error.to_owned(), |(_, ours)| format!("{error}; with this command: {ours}"))
 }
 
+fn warnings(checked: &Checked) -> String {
+    checked
+        .warnings
+        .iter()
+        .map(|warning| format!("warning: {warning:?}: {warning}\n"))
+        .collect::<Vec<_>>()
+        .concat()
+}
+
 fn shards(distribution: Option<Distribution>) -> String {
     let column = distribution.map(|by| format!("{by:?}").to_lowercase());
     column.map(|column| format!("Citus distributes the keys by {column}.\n")).unwrap_or_default()
-}
-
-pub(crate) fn advice(warning: Warning) -> &'static str {
-    match warning {
-        Warning::FullPageWritesOff => {
-            "a crash of the machine can damage the tables; turn full_page_writes on"
-        }
-        Warning::UntriedVersion => {
-            "idem was not tested with this version of Postgres; run `idem conformance`"
-        }
-        Warning::InboxForgetsTooEarly => {
-            "a late delivery would count as new; set inbox_retention above redelivery_horizon"
-        }
-        Warning::MigrationPending => "the store works, but without its newest features; run `idem migrate`",
-        Warning::StandbyIgnored => "commits do not wait for the named standby; set synchronous_commit to on",
-        Warning::StandbyAbsent => {
-            "every commit waits for a standby that does not answer; start it, or take it out of \
-             synchronous_standby_names"
-        }
-        Warning::StandbyLogical => {
-            "a consumer of logical changes counts as a synchronous standby, and cannot take over; name only real \
-             standbys in synchronous_standby_names"
-        }
-        Warning::StandbyUnseen => {
-            "a cancelled wait for the standby may go unnoticed; grant this role pg_read_all_stats"
-        }
-        Warning::CannotConfirm => {
-            "this role cannot confirm that the standby has a commit; grant it EXECUTE on \
-             pg_logical_emit_message, pg_stat_get_wal_senders and pg_current_wal_flush_lsn"
-        }
-        Warning::UnloggedTable => "a crash or a failover empties a table; use ALTER TABLE ... SET LOGGED",
-        Warning::HiddenTables => {
-            "a schema that this role may not use has such tables too; name the right one with --schema"
-        }
-        Warning::PartsDenied => {
-            "long journals need the _part table; grant this role SELECT, INSERT and DELETE on it, without \
-             row level security"
-        }
-        Warning::IsolationLowered => {
-            "the default isolation level is higher, but `begin` and `step` use READ COMMITTED; protect what they \
-             read with a conditional UPDATE, or with SELECT ... FOR UPDATE"
-        }
-        Warning::Subscribed => {
-            "a logical subscription writes these tables; start no process here until it has ended, or jobs and \
-             operations run on both servers"
-        }
-        _ => "see the documentation of `idem_postgres::Warning`",
-    }
 }
 
 pub(crate) async fn migrate(
@@ -141,14 +100,12 @@ pub(crate) async fn migrate(
                 .into(),
         );
     }
-    let mut text = format!("The tables are up to date.\n{}", shards(distribute));
-    // Running processes go on without a new `check`. It is no error, since their role may write fewer tables.
-    if distribute.is_some()
-        && let Err(error) = store.check().await
-    {
-        text = format!("{text}warning: check fails for this role: {}\n", with_remedy(&error.to_string()));
-    }
-    Ok((text, exit::DONE))
+    // A finding is no error here, since the service may have another role and other settings.
+    let found = match store.check().await {
+        Ok(checked) => warnings(&checked),
+        Err(error) => format!("warning: check fails for this role: {}\n", with_remedy(&error.to_string())),
+    };
+    Ok((format!("The tables are up to date.\n{}{found}", shards(distribute)), exit::DONE))
 }
 
 pub(crate) fn printed(sql: &str, no_transaction: bool) -> String {

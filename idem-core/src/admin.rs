@@ -23,7 +23,7 @@ use crate::{
     KeyId, KeyStore, Scope,
     error::StoreError,
     journal::{BLOCKED, STOPPED},
-    store::{OperationId, Record},
+    store::{OperationId, Record, request::SEALED},
 };
 use copy::{Row, Table};
 pub use doubt::{Doubt, Recorded};
@@ -186,6 +186,13 @@ pub struct Stuck {
 }
 
 impl Stuck {
+    /// Removes the mark that the stored route of a sealed request has.
+    pub(crate) fn unmark_route(&mut self) {
+        if let Some(route) = self.route.as_mut().filter(|it| it.starts_with(SEALED)) {
+            route.drain(..SEALED.len());
+        }
+    }
+
     /// Builds the list entry of a record.
     pub fn of(record: &Record, now: SystemTime) -> Self {
         Self {

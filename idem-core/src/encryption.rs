@@ -1,7 +1,7 @@
 //! Encryption of your users' data in records and messages.
 //!
-//! Give a [`Keyring`] to the store, and use that store everywhere. The stores for Postgres and SQLite have
-//! the method `encrypted`, and [`Encrypted`] wraps any other. Only creating a keyring needs the feature
+//! Give a [`Keyring`] to the store, and use that store everywhere. The stores for Postgres and SQLite take
+//! it in `connect_encrypted` or in their settings, and [`Encrypted`] wraps any other. Only creating a keyring needs the feature
 //! `encryption`. `docs/guides/encryption.md` says what stays plain, and how to rotate keys.
 //!
 //! ```

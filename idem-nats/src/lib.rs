@@ -2,6 +2,8 @@
 
 use std::{error::Error as _, fmt};
 
+/// The version of the client that [`JetStream`] takes.
+pub use async_nats;
 use async_nats::{
     HeaderMap, HeaderName, HeaderValue, header,
     jetstream::{
@@ -41,7 +43,7 @@ use tracing::warn;
 ///
 /// ```no_run
 /// # async fn open() -> Result<(), Box<dyn std::error::Error>> {
-/// use idem_nats::JetStream;
+/// use idem_nats::{JetStream, async_nats};
 ///
 /// let client = async_nats::connect("nats://localhost:4222").await?;
 /// let publisher = JetStream::new(async_nats::jetstream::new(client)).prefix("shop")?;
@@ -93,6 +95,12 @@ impl Publisher for JetStream {
         // The second await waits for the acknowledgement. "Duplicate" is an acknowledgement too: the stream has the message.
         let acknowledged = async { self.context.send_publish(subject, publish).await?.await };
         let acknowledged = acknowledged.await.map_err(|error| refusal(error, message))?;
+        // A cluster of NATS 2.10 remembers the id of a message that it has refused, and calls the repeat a duplicate.
+        if acknowledged.sequence == 0 {
+            return Err(
+                "the stream has not stored the message, although it knows its id; it may be full".into()
+            );
+        }
         if acknowledged.duplicate {
             counter!("idem_outbox_duplicates_total").increment(1);
             warn!(id = %message.id(), "the stream ignored a message, since its id is in the duplicate window");
@@ -158,7 +166,7 @@ fn headers(message: &Outgoing) -> Result<HeaderMap, Invalid> {
         }
         headers.append(header_name(&spelled(name))?, header_value("header value", value)?);
     }
-    headers.insert(header::NATS_MESSAGE_ID, HeaderValue::from(message.id().to_string()));
+    headers.insert(header::NATS_MESSAGE_ID, header_value("id", message.id().to_string().as_bytes())?);
     headers.insert(
         HeaderName::from_static("Content-Type"),
         header_value("content type", message.content_type().as_bytes())?,

@@ -1,5 +1,7 @@
 //! Switches for the tests of this workspace. They are no stable interface.
 
+use idem_core::encryption::Keyring;
+
 use crate::{
     Distribution, PostgresStore,
     sql::{Form, Statement},
@@ -11,6 +13,12 @@ impl PostgresStore {
     pub fn statements(&self) -> Vec<(&'static str, String)> {
         let text = |it| self.connections.catalogue().sql(it, Form::Local).text.as_str().to_owned();
         Statement::ALL.iter().map(|&it| (&*it.name().leak(), text(it))).collect()
+    }
+
+    /// Stands for another process with these keys.
+    #[must_use]
+    pub fn __with_keyring(self, keyring: Keyring) -> Self {
+        Self { keyring: Some(keyring), ..self }
     }
 
     /// Sends every call in a batch that can go in one.

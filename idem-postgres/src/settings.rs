@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idem_core::{error::Invalid, store::MAX_SPAN};
+use idem_core::{encryption::Keyring, error::Invalid, store::MAX_SPAN};
 
 /// Sets the table of a store, its timeouts, and how long its inbox remembers events.
 ///
@@ -26,6 +26,9 @@ pub struct Settings {
     pub(crate) redelivery_horizon: Duration,
     pub(crate) durable_without_fsync: bool,
     pub(crate) unrelated_tables: Vec<String>,
+    pub(crate) accepts_read_committed: bool,
+    pub(crate) is_for_command: bool,
+    pub(crate) keyring: Option<Keyring>,
 }
 
 impl Settings {
@@ -43,6 +46,9 @@ impl Settings {
             redelivery_horizon: Duration::from_hours(7 * 24),
             durable_without_fsync: false,
             unrelated_tables: Vec::new(),
+            accepts_read_committed: false,
+            is_for_command: false,
+            keyring: None,
         }
     }
 
@@ -157,6 +163,34 @@ impl Settings {
         self
     }
 
+    /// Lets the store start although your connections have a default isolation level above READ COMMITTED.
+    ///
+    /// `begin` and `step` use READ COMMITTED all the same, so two requests can read one balance and both spend
+    /// it. Call this once your handlers protect what they read, with a conditional `UPDATE` or with
+    /// `SELECT … FOR UPDATE`.
+    #[must_use]
+    pub fn accept_read_committed(mut self) -> Self {
+        self.accepts_read_committed = true;
+        self
+    }
+
+    /// Turns [encryption](idem_core::encryption) on: the store seals the content of records and messages on
+    /// every path that writes, and opens it when it reads. Default: none.
+    #[must_use]
+    pub fn keyring(mut self, keyring: Keyring) -> Self {
+        self.keyring = Some(keyring);
+        self
+    }
+
+    /// For the command, which runs no handler and prints what `check` finds: `check` logs nothing, and `migrate`
+    /// does not end with it. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_command(mut self) -> Self {
+        self.is_for_command = true;
+        self
+    }
+
     /// These settings with the schema that the store has found.
     pub(crate) fn found_in(self, schema: String) -> Self {
         Self { schema: Some(schema), schema_found: true, ..self }
@@ -172,7 +206,13 @@ impl Settings {
         self.in_schema(&format!("{}_{suffix}", self.table))
     }
 
-    fn in_schema(&self, name: &str) -> String {
+    /// The plain names of all tables of the store.
+    pub(crate) fn tables(&self) -> [String; 7] {
+        ["", "_late", "_part", "_decision", "_inbox", "_outbox", "_migration"]
+            .map(|it| format!("{}{it}", self.table))
+    }
+
+    pub(crate) fn in_schema(&self, name: &str) -> String {
         match &self.schema {
             Some(schema) => format!("\"{}\".\"{name}\"", schema.replace('"', "\"\"")),
             // Only while the store looks for the schema.

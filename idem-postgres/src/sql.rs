@@ -24,6 +24,7 @@ mod claim_parameters;
 pub(crate) mod claims;
 mod copy;
 mod fast;
+mod guard;
 mod inbox;
 mod keys;
 mod list;
@@ -43,6 +44,7 @@ mod write_sets;
 
 pub(crate) use catalogue::{Catalogue, Sql};
 pub(crate) use claim_parameters::Parameter;
+pub(crate) use guard::{CLOSE_GUARD, DECLARE_GUARD, NO_GUARD};
 pub(crate) use session::{BACKEND, BACKEND_AS_TEXT, STANDBYS, distributed};
 
 /// The kind of tables for which a statement is written. Both forms have the same parameters and results.

@@ -125,24 +125,15 @@ impl PostgresStore {
 
     pub(crate) fn of(connections: Connections, settings: Settings) -> Self {
         Self {
+            keyring: settings.keyring.clone(),
             settings: Arc::new(settings),
             batchers: Arc::new(ScopeBatchers::new(&connections)),
             parts: Arc::default(),
             write_sets: Arc::new(WriteSets::new(&connections)),
             next_table: Arc::default(),
             window_size: Arc::default(),
-            keyring: None,
             connections,
         }
-    }
-
-    /// Returns this store with [encryption](idem_core::encryption): it seals the content of records and
-    /// messages on every path that writes, and opens it when it reads.
-    ///
-    /// Call it before you clone the store, since earlier clones have no keys. It replaces an earlier keyring.
-    #[must_use]
-    pub fn encrypted(self, keyring: Keyring) -> Self {
-        Self { keyring: Some(keyring), ..self }
     }
 
     /// The connection pool, for your own statements.

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use idem_core::store::__private::{JobCommits, warn_of_mounted_file};
+use idem_core::store::__private::{JobCommits, check_mount};
 use sqlx::{
     ConnectOptions as _, Sqlite, SqliteConnection, SqlitePool, Transaction,
     query::Query,
@@ -63,7 +63,7 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) async fn open(options: SqliteConnectOptions, settings: Settings) -> Result<Self, Failure> {
         let path = files::prepare(options.get_filename(), settings.must_exist)?;
-        warn_of_mounted_file(&path);
+        check_mount(&path).map_err(Failure::invalid)?;
         let options = options
             .filename(&path)
             .create_if_missing(false)
@@ -80,7 +80,7 @@ impl Database {
             // replaced.
             .journal_mode(SqliteJournalMode::Wal);
         let mut anchor = connect_in_wal(&options, Instant::now() + settings.lock_timeout).await?;
-        version::warn_of_bugs(&mut anchor).await?;
+        version::check(&mut anchor).await?;
         let last_seen = LastSeen::default();
         if let Some(meta) = Meta::read(&mut anchor).await? {
             meta.check_version()?;

@@ -1,8 +1,8 @@
-//! The hook with which the harness of idem-conformance lets time pass.
+//! Hooks for the harness of idem-conformance, and for the tests of this workspace.
 
 use std::time::Duration;
 
-use idem_core::error::StoreError;
+use idem_core::{encryption::Keyring, error::StoreError};
 
 use crate::{
     SqliteStore,
@@ -10,6 +10,13 @@ use crate::{
 };
 
 impl SqliteStore {
+    /// Stands for another process with these keys. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __with_keyring(self, keyring: Keyring) -> Self {
+        Self { keyring: Some(keyring), ..self }
+    }
+
     /// Moves every stored time into the past, for harnesses. Not a stable interface.
     #[doc(hidden)]
     pub async fn __elapse(&self, by: Duration) -> Result<(), StoreError> {

@@ -7,6 +7,7 @@ pub(crate) mod call;
 pub(crate) mod group;
 pub(crate) mod leases;
 pub(crate) mod messages;
+mod parameters;
 pub(crate) mod row;
 mod statements;
 pub(crate) mod writes;

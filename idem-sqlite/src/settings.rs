@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idem_core::{error::Invalid, outbox::INBOX_RETENTION, store::MAX_SPAN};
+use idem_core::{encryption::Keyring, error::Invalid, outbox::INBOX_RETENTION, store::MAX_SPAN};
 
 /// The settings of a [`SqliteStore`](crate::SqliteStore).
 #[derive(Clone, Debug)]
@@ -10,6 +10,7 @@ pub struct Settings {
     pub(crate) lock_timeout: Duration,
     pub(crate) inbox_retention: Duration,
     pub(crate) must_exist: bool,
+    pub(crate) keyring: Option<Keyring>,
     pub(crate) first_effect_with_claim: bool,
 }
 
@@ -20,6 +21,7 @@ impl Settings {
             lock_timeout: Duration::from_secs(5),
             inbox_retention: INBOX_RETENTION,
             must_exist: false,
+            keyring: None,
             first_effect_with_claim: false,
         }
     }
@@ -55,6 +57,14 @@ impl Settings {
     #[must_use]
     pub fn must_exist(mut self) -> Self {
         self.must_exist = true;
+        self
+    }
+
+    /// Turns [encryption](idem_core::encryption) on: the store seals the content of records and messages on
+    /// every path that writes, and opens it when it reads. Default: none.
+    #[must_use]
+    pub fn keyring(mut self, keyring: Keyring) -> Self {
+        self.keyring = Some(keyring);
         self
     }
 

@@ -30,8 +30,7 @@ use crate::{
 /// # The write-ahead log
 ///
 /// An open read makes SQLite's write-ahead log (WAL) grow, and past 32 MB the store pauses all writes for up
-/// to a second. On Linux, the store logs a warning if the database file is itself a mount point, since the
-/// WAL would then be outside the volume.
+/// to a second.
 ///
 /// # Erased content
 ///
@@ -68,6 +67,19 @@ impl SqliteStore {
     /// # Errors
     /// As for [`with`](Self::with). `Invalid` for another kind of URL, or an unknown parameter.
     pub async fn connect(url: &str) -> Result<Self, StoreError> {
+        Self::open(url, Settings::new()).await
+    }
+
+    /// Like [`connect`](Self::connect), with [encryption](idem_core::encryption). [`with`](Self::with) takes
+    /// [`Settings::keyring`].
+    ///
+    /// # Errors
+    /// As for [`connect`](Self::connect).
+    pub async fn connect_encrypted(url: &str, keyring: Keyring) -> Result<Self, StoreError> {
+        Self::open(url, Settings::new().keyring(keyring)).await
+    }
+
+    async fn open(url: &str, mut settings: Settings) -> Result<Self, StoreError> {
         let invalid =
             |reason: &str| StoreError::new(StoreErrorKind::Invalid, "connect").because(reason.to_owned());
         let no_url = || invalid("not a SQLite URL, such as sqlite://shop.db");
@@ -75,7 +87,6 @@ impl SqliteStore {
         if !url.starts_with("sqlite:") {
             return Err(no_url());
         }
-        let mut settings = Settings::new();
         for parameter in url.split_once('?').into_iter().flat_map(|(_, query)| query.split('&')) {
             match parameter {
                 "mode=rw" => settings = settings.must_exist(),
@@ -96,26 +107,19 @@ impl SqliteStore {
     }
 
     /// Opens the file of `options`. The store overrides journal mode, syncs, locking, `secure_delete` and the
-    /// busy timeout. It logs a warning if the version of SQLite can lose commits.
+    /// busy timeout.
     ///
     /// # Errors
-    /// `Invalid` if the file is in memory, cannot be created, is no database, or is from a newer release.
+    /// `Invalid` if the file is in memory, cannot be created, is no database, or is from a newer release. Also
+    /// if the version of SQLite can lose commits, or, on Linux, if the file is mounted without its folder.
     /// `Corrupt` if it is damaged. `Unavailable` if it is busy or cannot be written.
     ///
     /// # Cancel safety
     /// A dropped call may have created an empty database.
     pub async fn with(options: SqliteConnectOptions, settings: Settings) -> Result<Self, StoreError> {
+        let keyring = settings.keyring.clone();
         let database = Arc::new(named("connect", Database::open(options, settings)).await?);
-        Ok(Self { queue: Arc::new(Queue::new(&database)), database, keyring: None })
-    }
-
-    /// Returns this store with [encryption](idem_core::encryption): it seals the content of records and
-    /// messages on every path that writes, and opens it when it reads.
-    ///
-    /// Call it before you clone the store, since earlier clones have no keys. It replaces an earlier keyring.
-    #[must_use]
-    pub fn encrypted(self, keyring: Keyring) -> Self {
-        Self { keyring: Some(keyring), ..self }
+        Ok(Self { queue: Arc::new(Queue::new(&database)), database, keyring })
     }
 
     /// Returns a pool of 10 connections for your own statements. The store does not use it.

@@ -88,7 +88,8 @@ async fn an_import_outlives_the_actix_server_whose_workers_opened_its_connection
     for (store, reads) in [(PostgresStore::connect(&url).await.unwrap(), true), (tuned, false)] {
         let idem = idem::actix::Idempotency::new(Engine::new(store.clone()), move |_| {
             Scope::new(reads.to_string()).ok()
-        }).settings(idem::Idempotency::store_requests);
+        })
+        .settings(idem::Idempotency::store_requests);
         let own = store.clone();
         let book = move |op: Operation| {
             let store = own.clone();

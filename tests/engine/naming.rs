@@ -90,3 +90,17 @@ async fn a_result_too_large_to_record_leaves_its_effect_open() {
     assert_eq!(work_error(&ran.await), Some(ErrorKind::Invalid));
     assert!(rig.record().await.repeat_until == RepeatUntil::Never, "it happened, but the result is lost");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_list_of_effects_is_read_only_up_to_its_limit() {
+    let rig = Rig::new();
+    let ran = rig.run(resumable(), async move |mut op: Operation| {
+        let mut numbers = 0..100_000;
+        let list = numbers.by_ref().map(|number| (number.to_string(), ()));
+        let refused = op.effects(list, Effect::repeatable(), 8, async |(), _| Ok(1)).await;
+        assert_eq!(refused.map_err(|error| error.kind()), Err(ErrorKind::Invalid));
+        assert_eq!(numbers.start, idem::Policy::MAX_EFFECTS + 1);
+        Ok(op.complete(answer(400, "too many")).await?)
+    });
+    assert!(executed(&ran.await, "too many"));
+}

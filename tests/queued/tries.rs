@@ -34,6 +34,8 @@ use crate::{
 on_this_store! {
     jobs_that_have_failed_together_come_back_at_different_times
     an_input_that_only_a_newer_release_reads_waits_for_that
+    in_a_rolling_deploy_no_member_of_an_input_is_dropped
+    an_input_that_is_only_written_in_another_way_runs
     after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_order_key
     a_job_whose_operation_has_failed_becomes_a_dead_letter_since_no_worker_runs_it
     a_job_in_doubt_becomes_a_dead_letter_only_if_the_relay_skips_those
@@ -92,6 +94,87 @@ async fn an_input_that_only_a_newer_release_reads_waits_for_that<S: TestStore>()
     assert_eq!(shop.states().await, [Ended, Dead]);
     let cause = OutboxStore::dead_letters(&shop.store, 1).await.unwrap().remove(0).error;
     assert!(cause.contains("does not decode") && !cause.contains("secret"), "{cause}");
+}
+
+async fn in_a_rolling_deploy_no_member_of_an_input_is_dropped<S: TestStore>() {
+    #[derive(Serialize, Deserialize)]
+    struct Old {
+        charge: String,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct New {
+        charge: String,
+        only_cents: Option<u32>,
+    }
+    let shop = Shop::<S>::open().await;
+    let (engine, refunds) = (Engine::new(shop.store.clone()), Arc::new(std::sync::Mutex::new(Vec::new())));
+    let (of_old, of_new) = (Arc::clone(&refunds), Arc::clone(&refunds));
+    let old = Job::new(&engine, "refund", async move |_, it: Old| {
+        of_old.lock().unwrap().push((it.charge, None));
+        Ok(())
+    });
+    let new = Job::new(&engine, "refund", async move |_, it: New| {
+        of_new.lock().unwrap().push((it.charge, it.only_cents));
+        Ok(())
+    });
+    for (charge, only_cents) in [("whole", None), ("part", Some(300))] {
+        shop.emit(name_of(&new).message(charge, New { charge: charge.to_owned(), only_cents }).unwrap())
+            .await;
+    }
+    let old_relay = shop.relay().job(&old).max_tries(2);
+    for _ in 0..5 {
+        shop.later(&old_relay).await;
+    }
+    assert_eq!(shop.states().await, [Ended, Waits { tries: 0 }]);
+    let cause =
+        shop.store.texts("SELECT error FROM idempotency_key_outbox WHERE error IS NOT NULL").await.concat();
+    assert!(cause.contains("skip_serializing") && !cause.contains("part"), "{cause}");
+
+    shop.emit(name_of(&old).message("old", Old { charge: "old".to_owned() }).unwrap()).await;
+    shop.later(&shop.relay().job(&new)).await;
+    let mut refunds = refunds.lock().unwrap().clone();
+    refunds.sort();
+    assert_eq!(
+        refunds,
+        [("old".to_owned(), None), ("part".to_owned(), Some(300)), ("whole".to_owned(), None)]
+    );
+}
+
+async fn an_input_that_is_only_written_in_another_way_runs<S: TestStore>() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Payee {
+        Bank { iban: String },
+        Card { card: String },
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Line {
+        #[serde(alias = "amount")]
+        cents: u32,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Input {
+        #[serde(flatten)]
+        payee: Payee,
+        lines: Vec<Line>,
+        #[serde(default, skip_serializing)]
+        #[expect(dead_code, reason = "it is retired")]
+        note: String,
+    }
+    let shop = Shop::<S>::open().await;
+    let job = Job::new(&Engine::new(shop.store.clone()), "fee", async |_, _: Input| Ok(()));
+    for (key, stored) in [
+        serde_json::json!({ "card": "c", "lines": [{ "amount": 1 }, { "cents": 2 }], "note": "n", "new": null }),
+        serde_json::json!({ "iban": "i", "lines": [{ "amount": 1 }, { "cents": 2, "tax": 1 }] }),
+        serde_json::json!({ "iban": "i", "bic": "b", "lines": [] }),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        shop.emit(JobName::<serde_json::Value>::new("fee").message(key, stored).unwrap()).await;
+    }
+    shop.later(&shop.relay().job(&job)).await;
+    assert_eq!(shop.states().await, [Ended, Waits { tries: 0 }, Waits { tries: 0 }]);
 }
 
 async fn after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_order_key<S: TestStore>() {

@@ -57,7 +57,7 @@ impl Keys {
     }
 
     pub(crate) async fn encrypted() -> Self {
-        let harness = SqliteHarness::start().await.encrypted(Keyring::new(&[7; 32]).unwrap());
+        let harness = SqliteHarness::new_encrypted(Keyring::new(&[7; 32]).unwrap()).await.unwrap();
         let desk = Desk::new(harness.sqlite());
         Self::of(harness, Some(desk))
     }

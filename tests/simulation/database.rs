@@ -49,8 +49,8 @@ impl Store {
     pub(crate) fn with(self, keyring: Option<&str>) -> Self {
         match (self, keyring.map(|text| text.parse::<Keyring>().unwrap())) {
             (store, None) => store,
-            (Self::Sqlite(store), Some(keyring)) => Self::Sqlite(store.encrypted(keyring)),
-            (Self::Postgres(store), Some(keyring)) => Self::Postgres(store.encrypted(keyring)),
+            (Self::Sqlite(store), Some(keyring)) => Self::Sqlite(store.__with_keyring(keyring)),
+            (Self::Postgres(store), Some(keyring)) => Self::Postgres(store.__with_keyring(keyring)),
         }
     }
 

@@ -168,7 +168,7 @@ async fn a_keyring_seals_the_response_and_the_messages() {
     for is_sealed in [false, true] {
         let harness = harness().await;
         let store = shop(&harness).await;
-        let store = if is_sealed { store.encrypted(Keyring::new(&[7; 32]).unwrap()) } else { store };
+        let store = if is_sealed { store.__with_keyring(Keyring::new(&[7; 32]).unwrap()) } else { store };
         let (running, op) = Running::start(store.clone(), "k").await;
         let writes = store.write_set(op).emit(Message::json("placed", "confidential").unwrap());
         running.end(writes.complete(response()).await).await.unwrap();

@@ -8,7 +8,7 @@ use idem_sqlite::SqliteStore;
 use serde_json::{Value, json};
 
 use super::postgres::place;
-use crate::{table::line, tables::advice};
+use crate::table::line;
 
 pub(super) struct Conditions {
     /// The product and its version.
@@ -73,6 +73,6 @@ fn findings(checked: &Checked) -> Vec<String> {
     let is_synchronous = checked.replication == Replication::Synchronous;
     let standby = if is_synchronous { "commits wait for a standby" } else { "commits wait for no standby" };
     let pooler = checked.has_pooler.then_some("behind a pooler");
-    let warnings = checked.warnings.iter().map(|warning| format!("warning: {}", advice(*warning)));
+    let warnings = checked.warnings.iter().map(|warning| format!("warning: {warning}"));
     [standby].into_iter().chain(pooler).map(ToOwned::to_owned).chain(warnings).collect()
 }

@@ -100,7 +100,9 @@ impl Trial {
     pub(super) async fn create(schema: &Schema) -> Result<Self, BoxError> {
         let Schema { pool, name: schema, by } = schema;
         let table = format!("t{}", Uuid::new_v4().simple());
-        let store = PostgresStore::with(pool.clone(), Settings::new().schema(schema)?.table(&table)?).await?;
+        let store =
+            PostgresStore::with(pool.clone(), Settings::new().for_command().schema(schema)?.table(&table)?)
+                .await?;
         let creating = async {
             match *by {
                 Some(by) => store.distribute(by).await,

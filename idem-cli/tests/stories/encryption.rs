@@ -18,7 +18,7 @@ async fn the_command_says_what_is_sealed_and_takes_the_key_to_show_search_and_se
     let (key, other) = ("11".repeat(32), "22".repeat(32));
     let keyring: Keyring = key.parse().unwrap();
     let id = keyring.key_ids().remove(0);
-    world.store = world.store.encrypted(keyring);
+    world.store = world.store.__with_keyring(keyring);
     drop(world.retry("order-2").await);
     let doubt = async |mut op: idem::Operation| {
         let call = async |_| Err::<String, _>(std::io::Error::other("secret timeout").into());
@@ -103,7 +103,7 @@ async fn an_empty_variable_passes_the_check_of_a_plain_store_only() {
     };
     drop(world.retry("order-1").await);
     check(0, "is fit for keys").await;
-    world.store = world.store.encrypted(Keyring::new(&[1; 32]).unwrap());
+    world.store = world.store.__with_keyring(Keyring::new(&[1; 32]).unwrap());
     drop(world.retry("order-2").await);
     check(1, "is empty").await;
 

@@ -26,7 +26,7 @@ async fn crashed(folder: &TempDir, has_started: bool, keyring: Option<Keyring>) 
     let url = format!("sqlite://{}/keys.db", folder.path().display());
     let store = SqliteStore::connect(&url).await.expect("a store");
     store.migrate().await.expect("tables");
-    let store = keyring.into_iter().fold(store, SqliteStore::encrypted);
+    let store = keyring.into_iter().fold(store, SqliteStore::__with_keyring);
     let engine = Engine::new(store.clone());
     let (hang, hangs) = oneshot::channel();
     let work = async move |mut op: Operation| -> Result<Completed, BoxError> {

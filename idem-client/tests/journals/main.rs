@@ -3,6 +3,7 @@
 #![expect(clippy::expect_used, reason = "a test's helpers fail like the test itself")]
 
 mod connections;
+mod exposure;
 mod files;
 mod memory;
 

@@ -149,7 +149,9 @@ pub(super) async fn checkpoint_of_a_claim_is_whole_or_missing(bench: &Bench) {
         carrying.start_record = bench.store.takes_start_records().then(|| (start_record.clone(), repeat));
         // The state machine ignores a start record, so it cannot judge this claim.
         let outcome = bench.store.claim(&carrying).await;
-        let Ok(ClaimOutcome::Claimed(owner)) = outcome else { panic!("a free key was answered with {outcome:?}") };
+        let Ok(ClaimOutcome::Claimed(owner)) = outcome else {
+            panic!("a free key was answered with {outcome:?}")
+        };
         let record = bench.record(&id).await.expect("there is a record");
         assert_eq!(owner.point(), record.point.as_ref(), "the claim returns what is stored");
         assert!(owner.point().is_none_or(|it| *it == start_record));

@@ -77,7 +77,22 @@ impl PostgresHarness {
     /// # Cancel safety
     /// A dropped call may leave the database behind.
     pub async fn connect(url: &str) -> Result<Self, BoxError> {
-        let database = Scratch::create(url.parse()?).await?;
+        Self::on(url, None).await
+    }
+
+    /// Like [`connect`](Self::connect), with [encryption](idem_core::encryption) in all stores of this harness.
+    ///
+    /// # Errors
+    /// As for [`connect`](Self::connect).
+    ///
+    /// # Cancel safety
+    /// As for [`connect`](Self::connect).
+    pub async fn connect_encrypted(url: &str, keyring: Keyring) -> Result<Self, BoxError> {
+        Self::on(url, Some(keyring)).await
+    }
+
+    async fn on(url: &str, keyring: Option<Keyring>) -> Result<Self, BoxError> {
+        let database = Scratch::create(url.parse()?, keyring).await?;
         let store = database.store().await?;
         // A pooler may send every name to one database, whose tables `emptied` would drop.
         let reached: String = sqlx::query_scalar("SELECT current_database()").fetch_one(store.pool()).await?;
@@ -89,13 +104,6 @@ impl PostgresHarness {
         sqlx::raw_sql("CREATE SCHEMA idem_store").execute(store.pool()).await?;
         store.migrate().await?;
         Ok(Self { store, database })
-    }
-
-    /// Turns [encryption](idem_core::encryption) on for all stores of this harness.
-    #[must_use]
-    pub fn encrypted(mut self, keyring: Keyring) -> Self {
-        self.database.keyring = Some(keyring.clone());
-        Self { store: self.store.encrypted(keyring), ..self }
     }
 
     /// Returns the store, for the state of your application. Its pool leads to the new database.
@@ -210,12 +218,12 @@ struct Scratch {
 }
 
 impl Scratch {
-    async fn create(server: PgConnectOptions) -> Result<Self, BoxError> {
+    async fn create(server: PgConnectOptions, keyring: Option<Keyring>) -> Result<Self, BoxError> {
         let name = format!("idem_scratch_{}", OperationId::random()).replace('-', "");
         // No client can connect to template0, so the copy never waits.
         let created = administer(&server, format!("CREATE DATABASE {name} TEMPLATE template0")).await;
         created.map_err(|error| format!("cannot create a database for this test: {error}"))?;
-        Ok(Self { server, name, keyring: None })
+        Ok(Self { server, name, keyring })
     }
 
     async fn store(&self) -> Result<PostgresStore, BoxError> {
@@ -230,8 +238,9 @@ impl Scratch {
             })
         });
         let pool = pool.connect_lazy_with(options);
-        let store = PostgresStore::with(pool, Settings::new().schema("idem_store")?).await?;
-        Ok(self.keyring.iter().cloned().fold(store, PostgresStore::encrypted))
+        // A harness takes no settings, so it must start wherever a service can.
+        let settings = Settings::new().schema("idem_store")?.accept_read_committed();
+        Ok(PostgresStore::with(pool, self.keyring.iter().cloned().fold(settings, Settings::keyring)).await?)
     }
 }
 

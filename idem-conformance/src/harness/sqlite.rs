@@ -41,25 +41,31 @@ impl SqliteHarness {
         Self::in_folder(env::temp_dir()).await
     }
 
+    /// Like [`new`](Self::new), with [encryption](idem_core::encryption) in all stores of this harness.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub async fn new_encrypted(keyring: Keyring) -> Result<Self, BoxError> {
+        Self::create(&env::temp_dir(), Some(keyring)).await
+    }
+
     /// Creates the folder in `parent`, for example on the disk that a bench is to measure.
     ///
     /// # Errors
     /// If the folder or the database cannot be created.
     pub async fn in_folder(parent: impl AsRef<Path> + Send) -> Result<Self, BoxError> {
+        Self::create(parent.as_ref(), None).await
+    }
+
+    async fn create(parent: &Path, keyring: Option<Keyring>) -> Result<Self, BoxError> {
         let folder = tempfile::Builder::new().prefix("idem_scratch_").tempdir_in(parent)?;
         let path = folder.path().to_str().ok_or("the name of the folder must be UTF-8")?;
         let url = format!("sqlite://{}/keys.db", path.replace('%', "%25").replace('?', "%3F"));
         // The store would warn of a file that it has to create.
         tempfile::Builder::new().prefix("keys.db").rand_bytes(0).tempfile_in(&folder)?.keep()?;
-        let store = SqliteStore::connect(&url).await?;
+        let store = connect(&url, keyring.clone()).await?;
         store.migrate().await?;
-        Ok(Self { store, url, folder, keyring: None })
-    }
-
-    /// Turns [encryption](idem_core::encryption) on for all stores of this harness.
-    #[must_use]
-    pub fn encrypted(self, keyring: Keyring) -> Self {
-        Self { store: self.store.encrypted(keyring.clone()), keyring: Some(keyring), ..self }
+        Ok(Self { store, url, folder, keyring })
     }
 
     /// Returns the store, for the state of your application.
@@ -77,6 +83,13 @@ impl SqliteHarness {
     }
 }
 
+async fn connect(url: &str, keyring: Option<Keyring>) -> Result<SqliteStore, BoxError> {
+    Ok(match keyring {
+        Some(keyring) => SqliteStore::connect_encrypted(url, keyring).await?,
+        None => SqliteStore::connect(url).await?,
+    })
+}
+
 #[expect(clippy::expect_used, reason = "a harness fails its test by panicking")]
 #[async_trait]
 impl Harness for SqliteHarness {
@@ -89,14 +102,12 @@ impl Harness for SqliteHarness {
     }
 
     async fn second(&self) -> Arc<dyn Admin> {
-        let store = SqliteStore::connect(&self.url).await.expect("cannot open a second store");
-        Arc::new(self.keyring.iter().cloned().fold(store, SqliteStore::encrypted))
+        Arc::new(connect(&self.url, self.keyring.clone()).await.expect("cannot open a second store"))
     }
 
     async fn emptied(self) -> Self {
         let parent = self.folder.path().parent().expect("the folder was made in another");
-        let new = Self::in_folder(parent).await.expect("cannot create a database for this test");
-        self.keyring.into_iter().fold(new, Self::encrypted)
+        Self::create(parent, self.keyring).await.expect("cannot create a database for this test")
     }
 
     fn job_store(&self) -> Option<Arc<dyn Search>> {

@@ -27,8 +27,8 @@ impl HiddenRows {
         if let Some(names) = names(false) {
             return Some(Self::All(format!(
                 "Row-level security hides every row of {names} from this role, so it cannot see what needs \
-                 attention. Use a role that owns the tables or has BYPASSRLS, or give each of idem's tables a policy \
-                 that lets this role read it."
+                 attention. Use a role that has BYPASSRLS or owns the tables without FORCE, or give each of idem's \
+                 tables a policy that lets this role read it."
             )));
         }
         let names = names(true)?;

@@ -9,7 +9,10 @@ use idem_core::{KeyId, KeyStatus, admin::copy::StoredMessage, outbox::MessageId}
 
 use super::{JobCounts, JobLine, JobQuery, JobState, preview::preview, scan::MOST};
 use crate::{
-    Desk, Refused, desk::search_result::Found, jobs::dead_letters::expiry_warning, refused::refused,
+    Desk, Refused,
+    desk::search_result::Found,
+    jobs::dead_letters::{FORGOTTEN_AFTER, SKIPPED, expiry_warning},
+    refused::refused,
     text::stored_error::ErrorFilter,
 };
 
@@ -121,6 +124,12 @@ impl JobPlan {
             warnings: found.warnings,
         };
         for line in lines {
+            let is_old =
+                line.dead_at.is_some_and(|at| now.duration_since(at).is_ok_and(|it| it > FORGOTTEN_AFTER));
+            if action == JobAction::Retry && !is_one && is_old && !line.has_record {
+                plan.problems.push(format!("{} {SKIPPED}", line.label()));
+                continue;
+            }
             match obstacle(desk, action, &line).await? {
                 Some(why) => plan.problems.push(format!("{} {why}", line.label())),
                 None => plan.jobs.push(line),

@@ -1,8 +1,16 @@
 //! The dead letters of the outbox.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
-use idem_core::outbox::{DeadLetter, MessageId};
+use idem_core::{
+    Policy,
+    outbox::{DeadLetter, MessageId},
+    store::__private::is_unsupported,
+};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -12,7 +20,7 @@ use crate::{
     rough,
     text::{
         error_pattern::Pattern,
-        stored_error::{Cause, ErrorFilter},
+        stored_error::{Cause, ErrorFilter, job_of_topic},
     },
 };
 
@@ -97,7 +105,9 @@ impl LetterGroup {
     pub fn retry_warning(groups: &[Self]) -> String {
         let ages =
             groups.iter().filter(|group| group.job().is_some()).map(|group| group.letters.oldest_seconds);
-        expiry_warning(Duration::from_secs(ages.max().unwrap_or(0)))
+        let oldest = Duration::from_secs(ages.max().unwrap_or(0));
+        let skips = ". After 30 days, a job whose key has no record is skipped; retry it by its id";
+        expiry_warning(oldest) + if oldest > FORGOTTEN_AFTER { skips } else { "" }
     }
 }
 
@@ -145,6 +155,11 @@ fn group_by(
     groups
 }
 
+/// After so long, a key without a record may have been paid in another way and have expired.
+pub(super) const FORGOTTEN_AFTER: Duration = Policy::RETENTION;
+pub(super) const SKIPPED: &str = "was skipped, because it has been dead for more than 30 days and its key has no \
+    record, so it may pay again. Look at your own rows, and retry it by its id";
+
 /// The shortest retention that a job is likely to have.
 const SHORT_RETENTION: Duration = Duration::from_hours(24);
 
@@ -179,14 +194,46 @@ impl Desk {
 
     /// Publishes dead letters again, and returns how many. Another person may have sent some of them meanwhile.
     ///
+    /// It skips and logs a job that has been dead for more than 30 days and whose key has no record, since that
+    /// may pay again. `idem jobs retry` and the job's page in the console retry such a job by its id.
+    ///
     /// # Errors
     /// `Decision` if an id is no UUID. `Store`.
     pub async fn retry(&self, ids: &[String]) -> Result<u64, Refused> {
+        let mut ids = message_ids(ids)?;
+        let forgotten = self.forgotten(&ids).await?;
+        for id in &forgotten {
+            tracing::warn!(message_id = %id, "a job {SKIPPED}");
+        }
+        ids.retain(|id| !forgotten.contains(id));
         let mut released = 0;
-        for ids in message_ids(ids)?.chunks(RELEASED) {
+        for ids in ids.chunks(RELEASED) {
             released += self.store.retry_dead_letters(ids).await?;
         }
         Ok(released)
+    }
+
+    /// Returns the old jobs among these dead letters, except those whose key is seen to have a record.
+    async fn forgotten(&self, ids: &[MessageId]) -> Result<HashSet<MessageId>, Refused> {
+        let chosen: HashSet<_> = ids.iter().collect();
+        let letters = self.store.dead_letters(LETTERS).await?.into_iter();
+        let old = letters.filter(|it| it.dead_for > FORGOTTEN_AFTER && job_of_topic(&it.topic).is_some());
+        let mut old: HashSet<_> = old.map(|it| it.id).filter(|id| chosen.contains(id)).collect();
+        if old.is_empty() {
+            return Ok(old);
+        }
+        let (_, now) = self.store.place().await?;
+        let lines = match self
+            .lines_with_records(&Vec::from_iter(old.iter().map(|id| id.uuid())), now, false)
+            .await
+        {
+            Err(Refused::Store(error)) if is_unsupported(&error) => Vec::new(),
+            lines => lines?,
+        };
+        for line in lines.iter().filter(|line| line.has_record) {
+            old.remove(&line.message);
+        }
+        Ok(old)
     }
 
     /// Deletes dead letters, and returns how many.

@@ -53,6 +53,9 @@ pub struct JobLine {
     /// Whether its operation has a finding that no run has followed yet.
     #[serde(skip)]
     is_settled: bool,
+    /// Whether its key has a record that has not expired.
+    #[serde(skip)]
+    pub(super) has_record: bool,
     #[serde(skip)]
     pub(super) record: Option<KeyId>,
     #[serde(skip)]
@@ -87,6 +90,7 @@ impl JobLine {
             has_ended: false,
             is_cancelled: false,
             is_settled: false,
+            has_record: false,
             words: state.name(),
             key: revealed.map(|(id, _)| id.key().as_str().to_owned()),
             input: revealed.map(|(_, input)| input.clone()),
@@ -127,7 +131,16 @@ impl Desk {
         reveal: bool,
     ) -> Result<Vec<JobLine>, Refused> {
         let ids: Vec<_> = messages.iter().map(|message| message.id).collect();
-        let mut lines = self.message_lines(&ids, now, reveal).await?;
+        self.lines_with_records(&ids, now, reveal).await
+    }
+
+    pub(super) async fn lines_with_records(
+        &self,
+        ids: &[Uuid],
+        now: SystemTime,
+        reveal: bool,
+    ) -> Result<Vec<JobLine>, Refused> {
+        let mut lines = self.message_lines(ids, now, reveal).await?;
         for line in &mut lines {
             let Some(id) = &line.record else { continue };
             let record = match self.store.records().find(id).await {
@@ -137,7 +150,8 @@ impl Desk {
             };
             let Some(case) = self.cases_at(now, Vec::from_iter(record)).pop() else { continue };
             line.operation = Some(case.record.operation.to_string());
-            line.has_ended = case.condition() == Condition::Completed && !case.record.is_expired(now);
+            line.has_record = !case.record.is_expired(now);
+            line.has_ended = case.condition() == Condition::Completed && line.has_record;
             line.is_settled = case.state_name() == ABANDONED
                 && case.open().is_empty()
                 && !Notes::of(&case.record).findings().is_empty();

@@ -13,7 +13,7 @@ use crate::{
     },
     error::StoreError,
     journal::encrypted,
-    store::{Record, request::SEALED, state::check_resolve},
+    store::{Record, state::check_resolve},
 };
 
 #[deny(clippy::missing_trait_methods)]
@@ -21,9 +21,7 @@ use crate::{
 impl<S: Admin> Admin for Encrypted<S> {
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
         let mut stuck = self.store.stuck(limit).await?;
-        for route in stuck.iter_mut().filter_map(|it| it.route.as_mut()).filter(|it| it.starts_with(SEALED)) {
-            route.drain(..SEALED.len());
-        }
+        stuck.iter_mut().for_each(Stuck::unmark_route);
         Ok(Stuck::longest(stuck, limit))
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use super::Job;
+use super::{Job, input::InputError};
 use crate::{
     Operation,
     worker::{Handler, Worker, job_names::TWO_JOBS},
@@ -21,10 +21,14 @@ impl Worker {
         let own = job.with_decode(|_| Ok(()));
         // The input is decoded inside the run, so that the record gets the cause of a failure.
         let finish = move |op: Operation, json: Bytes| {
-            let input = if has_own_name { own.read_input(&json) } else { Err(TWO_JOBS.to_owned()) };
+            let input = if has_own_name {
+                own.read_input(&json)
+            } else {
+                Err(InputError::Undecodable(TWO_JOBS.to_owned()))
+            };
             match input {
                 Ok(input) => (own.work)(op, input),
-                Err(cause) => Box::pin(async move {
+                Err(InputError::Undecodable(cause) | InputError::TooNew(cause)) => Box::pin(async move {
                     op.block(&cause).await;
                     Err(cause.into())
                 }),

@@ -55,8 +55,9 @@ pub(crate) enum AttemptError {
     Dead(String),
     /// The job was claimed this long before its time. The claim does not count as a try.
     Early(Duration),
-    /// The job has not started, because another crashed job kept the lock. The claim does not count as a try.
-    LockedOut(String),
+    /// The job has not started, because another crashed job kept the lock, or only newer code may run its input.
+    /// The claim does not count as a try.
+    NotStarted(String),
 }
 
 impl AttemptError {
@@ -69,7 +70,7 @@ impl AttemptError {
 
     pub(crate) fn cause(&self) -> &str {
         match self {
-            Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause) | Self::LockedOut(cause) => cause,
+            Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause) | Self::NotStarted(cause) => cause,
             Self::Early(_) => "the job's time has not come yet",
         }
     }

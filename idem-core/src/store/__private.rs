@@ -1,5 +1,6 @@
 //! What idem's own crates share. Nothing in this module is a stable interface.
 
+pub mod api_roles;
 mod mounts;
 // A schedule has only one runtime.
 #[cfg(not(all(test, idem_schedules)))]
@@ -17,7 +18,7 @@ pub use crate::{
     },
     values::sentence::Sentence,
 };
-pub use mounts::warn_of_mounted_file;
+pub use mounts::check_mount;
 #[cfg(not(all(test, idem_schedules)))]
 pub use runtime::Home;
 

@@ -17,7 +17,11 @@ const FIRST_PAUSE: Duration = Duration::from_mins(1);
 const LONGEST_PAUSE: Duration = Duration::from_mins(5);
 
 #[derive(Default)]
-pub(super) struct Backoff(HashMap<(KeyId, OperationId), Failure>);
+pub(super) struct Backoff {
+    failures: HashMap<(KeyId, OperationId), Failure>,
+    /// The whole lane waits so long, after it has given up a list without a success.
+    pub(super) rests_until: Option<Instant>,
+}
 
 struct Failure {
     at: Instant,
@@ -26,17 +30,17 @@ struct Failure {
 
 impl Backoff {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.failures.len()
     }
 
     pub(super) fn forget(&mut self, stuck: &Stuck) {
-        self.0.remove(&name(stuck));
+        self.failures.remove(&name(stuck));
     }
 
     pub(super) fn postpone(&mut self, stuck: &Stuck) {
-        let last = self.0.get(&name(stuck));
+        let last = self.failures.get(&name(stuck));
         let pause = last.map_or(FIRST_PAUSE, |failure| (failure.pause * 2).min(LONGEST_PAUSE));
-        self.0.insert(name(stuck), Failure { at: Instant::now(), pause });
+        self.failures.insert(name(stuck), Failure { at: Instant::now(), pause });
     }
 
     /// Returns the operations whose pause is over, from a random offset on, because other processes have the
@@ -45,18 +49,20 @@ impl Backoff {
         let listed: HashSet<_> = stuck.iter().map(|it| it.operation).collect();
         // An operation is not listed during a try and the grace period after it, so its backoff is kept for a
         // while.
-        self.0.retain(|(_, operation), failure| {
+        self.failures.retain(|(_, operation), failure| {
             failure.at.elapsed() < failure.pause * 3 || listed.contains(operation)
         });
-        stuck.retain(|it| self.0.get(&name(it)).is_none_or(|failure| failure.at.elapsed() >= failure.pause));
+        stuck.retain(|it| {
+            self.failures.get(&name(it)).is_none_or(|failure| failure.at.elapsed() >= failure.pause)
+        });
         let offset = Uuid::new_v4().as_u128() % (stuck.len().max(1) as u128);
         stuck.rotate_left(usize::try_from(offset).unwrap_or_default());
 
         // The store knows the tries of all processes, but only those that have written. A try that fails
         // without a write would stay at the head of each process's first list, which may be its only one.
-        let trusts_store = tries_write && !self.0.is_empty();
+        let trusts_store = tries_write && !self.failures.is_empty();
         let due = stuck.into_iter().map(|stuck| {
-            let failure = self.0.get(&name(&stuck));
+            let failure = self.failures.get(&name(&stuck));
             let by_process = failure.map_or(Duration::MAX, |failure| failure.at.elapsed());
             let waited = if trusts_store { by_process.min(stuck.stuck_for) } else { by_process };
             Due { stuck, waited, has_failed: failure.is_some() }

@@ -29,7 +29,7 @@ impl PostgresStore {
     /// # Errors
     /// `Invalid` without Citus 12 or later, or if Citus has a table in another way; the message has the
     /// remedy. `Unavailable` if other sessions used the tables for a whole minute. `Unknown`: call it again.
-    /// Also as for [`migrate`](Self::migrate).
+    /// Also as for [`migrate`](Self::migrate), but without its `check`.
     ///
     /// # Cancel safety
     /// A dropped call has distributed all tables or none.
@@ -37,7 +37,7 @@ impl PostgresStore {
         let failed = |failure: Failure| failure.into_error(CALL);
         // A refusal comes before anything is created.
         self.pending(by).await?;
-        self.migrate().await?;
+        self.migrate_unchecked().await?;
         for _ in 0..ATTEMPTS {
             let Some(script) = self.pending(by).await? else {
                 // The store learns of the distribution from a new connection.

@@ -1,4 +1,4 @@
-//! Warns of a store whose connections are in clear text although the server offers TLS.
+//! Finds a store whose connections are in clear text although the server offers TLS.
 //!
 //! An application with another driver has TLS for its own pool, and does not expect that the store lacks it.
 
@@ -14,22 +14,22 @@ use crate::{connection::Kind, store::PostgresStore};
 /// Has no row if the server does not offer TLS. The address is NULL on a Unix socket.
 const CLIENT_OF_TLS_SERVER: &str = "SELECT host(inet_client_addr()) WHERE current_setting('ssl') = 'on'";
 
-pub(super) async fn warn_of_clear_text(store: &PostgresStore) {
+pub(super) const SKIPPED: &str = "the store's connections are not encrypted, although Postgres offers TLS: turn on the \
+    feature tls-rustls of idem-keys, or a TLS feature of sqlx 0.9, and put sslmode=require into the URL. On a \
+    network that you trust, put sslmode=disable there";
+
+pub(super) async fn is_skipped(store: &PostgresStore) -> bool {
     let options = store.pool().connect_options();
     // Behind a pooler, the server's settings say nothing about the store's connection.
     if !skips_tls_unasked(&options) || is_local(&options) || !store.connections.is_direct() {
-        return;
+        return false;
     }
-    let Ok(rows) = store.call(Kind::Check).inspect(CLIENT_OF_TLS_SERVER, |query| query).await else { return };
+    let Ok(rows) = store.call(Kind::Check).inspect(CLIENT_OF_TLS_SERVER, |query| query).await else {
+        return false;
+    };
     let client: Option<&str> = rows.first().and_then(|row| row.try_get(0).ok());
     // Any name of a host may resolve to loopback.
-    if client.is_some_and(|client| !is_loopback(client)) {
-        tracing::warn!(
-            "the store's connections are not encrypted, although Postgres offers TLS. Turn on a TLS feature of \
-             sqlx 0.9, such as tls-rustls, and use sslmode=require or verify-full. A feature of another version of \
-             sqlx does not count. With sslmode=disable, this warning is not logged"
-        );
-    }
+    client.is_some_and(|client| !is_loopback(client))
 }
 
 /// Whether the driver does not try TLS, although the user has not turned it off. This does not ask

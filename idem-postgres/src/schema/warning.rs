@@ -1,5 +1,7 @@
 //! What `check` warns of.
 
+use std::fmt;
+
 /// A setting that makes a promise of the store weaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -30,8 +32,6 @@ pub enum Warning {
     /// This role cannot confirm that a standby has a commit. Grant it `EXECUTE` on `pg_logical_emit_message`,
     /// `pg_stat_get_wal_senders` and `pg_current_wal_flush_lsn`.
     CannotConfirm,
-    /// A table is unlogged, so a crash or a failover empties it. Use `ALTER TABLE … SET LOGGED`.
-    UnloggedTable,
     /// A schema that this role may not use has such tables too, whose keys this store does not know. Name the
     /// right schema with [`Settings::schema`](crate::Settings::schema).
     HiddenTables,
@@ -42,9 +42,59 @@ pub enum Warning {
     /// physical standbys in `synchronous_standby_names`.
     StandbyLogical,
     /// The default isolation level is above READ COMMITTED, which `begin` and `step` use all the same.
-    /// Protect what they read with a conditional `UPDATE`, or with `SELECT … FOR UPDATE`.
+    /// Only the command reports this as a warning. A service needs
+    /// [`Settings::accept_read_committed`](crate::Settings::accept_read_committed) to start.
     IsolationLowered,
     /// A logical subscription writes these tables. A relay or a worker here runs the jobs and operations of
     /// the source a second time. Start them only after the source has stopped, and drop the subscription.
     Subscribed,
+}
+
+/// Says what is wrong, and what to do.
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::FullPageWritesOff => {
+                "a crash of the machine can damage the tables; turn full_page_writes on"
+            }
+            Self::UntriedVersion => {
+                "idem was not tested with this version of Postgres; run `idem conformance`"
+            }
+            Self::InboxForgetsTooEarly => {
+                "a late delivery would count as new; set inbox_retention above redelivery_horizon"
+            }
+            Self::MigrationPending => "the store works, but without its newest features; run `idem migrate`",
+            Self::StandbyIgnored => "commits do not wait for the named standby; set synchronous_commit to on",
+            Self::StandbyAbsent => {
+                "every commit waits for a standby that does not answer; start it, or take it out of \
+                 synchronous_standby_names"
+            }
+            Self::StandbyLogical => {
+                "a consumer of logical changes counts as a synchronous standby, and cannot take over; name only real \
+                 standbys in synchronous_standby_names"
+            }
+            Self::StandbyUnseen => {
+                "a cancelled wait for the standby may go unnoticed; grant this role pg_read_all_stats"
+            }
+            Self::CannotConfirm => {
+                "this role cannot confirm that the standby has a commit; grant it EXECUTE on \
+                 pg_logical_emit_message, pg_stat_get_wal_senders and pg_current_wal_flush_lsn"
+            }
+            Self::HiddenTables => {
+                "a schema that this role may not use has such tables too; name the right one with Settings::schema or --schema"
+            }
+            Self::PartsDenied => {
+                "long journals need the _part table; grant this role SELECT, INSERT and DELETE on it, without \
+                 row level security"
+            }
+            Self::IsolationLowered => {
+                "the default isolation level is higher, but `begin` and `step` use READ COMMITTED; protect what they \
+                 read with a conditional UPDATE, or with SELECT ... FOR UPDATE"
+            }
+            Self::Subscribed => {
+                "a logical subscription writes these tables; start no process here until it has ended, or jobs and \
+                 operations run on both servers"
+            }
+        })
+    }
 }

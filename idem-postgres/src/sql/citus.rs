@@ -36,10 +36,10 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         // Their functions take the form.
         S::Look | S::CheckpointParts | S::Resolve | S::ResolveParts | S::Sweep | S::SearchAny | S::SearchContent
         | S::SearchContentParts | S::SearchEffect | S::SearchEffectParts | S::ListInProgress | S::CountStates
-        | S::OutboxClaim | S::OutboxClaimWindow | S::OutboxClaimInstant
+        | S::OutboxClaim | S::OutboxClaimWindow | S::OutboxClaimInstant | S::Cancel
         // Each names one key, or needs nothing that Citus lacks.
         | S::Take | S::Wipe | S::Reissue | S::Renew | S::Checkpoint | S::Complete | S::Release | S::Decisions
-        | S::Find | S::FindParts | S::SearchSameRequest | S::LatestDecisions | S::KeyStatus | S::Cancel
+        | S::Find | S::FindParts | S::SearchSameRequest | S::LatestDecisions | S::KeyStatus
         | S::Entomb | S::EntombParts | S::OfScope | S::OldAnswers | S::SweepDecisions | S::EraseParts
         | S::EraseDecisions | S::DeletePublished | S::ExportRecords | S::ExportDecided | S::ImportRecords
         | S::ImportDecisions | S::ListNewest | S::ListInScope | S::ListWindow | S::CountScope | S::CountBegun

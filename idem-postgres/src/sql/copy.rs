@@ -1,6 +1,9 @@
 //! The statements that read whole tables page by page, and add rows as they are.
 
-use super::rules::{RECORD, micros, time};
+use super::{
+    rules::{RECORD, micros, time},
+    session::DURABLE,
+};
 
 /// Selects the first `limit` rows in this order, and ends with the row at which the sum of the column `size`
 /// reaches `bytes`.
@@ -94,7 +97,7 @@ parts AS (
   SELECT scope, key, operation, checkpoint, true, part, {expires_at}
   FROM r WHERE part IS NOT NULL AND operation = ANY (ARRAY(SELECT operation FROM ins))
   ON CONFLICT (scope, key, operation, checkpoint) DO NOTHING)
-SELECT count(*) AS added FROM ins")
+SELECT count(*) AS added, {DURABLE} FROM ins")
 }
 
 /// Adds the decisions about one key. Their fencing tokens are made up, and only order the entries. They are
@@ -102,19 +105,23 @@ SELECT count(*) AS added FROM ins")
 pub(super) fn add_decisions(decision: &str) -> String {
     let decided_at = time("at");
     format!("
-INSERT INTO {decision} (scope, key, operation, token, decision, decided_by, reason, decided_at)
-SELECT $1::text, $2::text, operation, n - cardinality($3::uuid[]), decision, by, reason, {decided_at}
-FROM unnest($3::uuid[], $4::text[], $5::text[], $6::text[], $7::bigint[]) WITH ORDINALITY AS r (operation, decision, by, reason, at, n)
-ON CONFLICT (scope, key, operation, token) DO NOTHING")
+WITH ins AS (
+  INSERT INTO {decision} (scope, key, operation, token, decision, decided_by, reason, decided_at)
+  SELECT $1::text, $2::text, operation, n - cardinality($3::uuid[]), decision, by, reason, {decided_at}
+  FROM unnest($3::uuid[], $4::text[], $5::text[], $6::text[], $7::bigint[]) WITH ORDINALITY AS r (operation, decision, by, reason, at, n)
+  ON CONFLICT (scope, key, operation, token) DO NOTHING)
+SELECT {DURABLE}")
 }
 
 pub(super) fn add_events(inbox: &str) -> String {
     let times = ["received_at", "expires_at"].map(time).join(", ");
     format!("
-INSERT INTO {inbox} (consumer, event, received_at, expires_at)
-SELECT consumer, event, {times}
-FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) AS r (consumer, event, received_at, expires_at)
-ON CONFLICT (consumer, event) DO NOTHING")
+WITH ins AS (
+  INSERT INTO {inbox} (consumer, event, received_at, expires_at)
+  SELECT consumer, event, {times}
+  FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) AS r (consumer, event, received_at, expires_at)
+  ON CONFLICT (consumer, event) DO NOTHING)
+SELECT {DURABLE}")
 }
 
 pub(super) fn add_messages(outbox: &str) -> String {
@@ -122,11 +129,13 @@ pub(super) fn add_messages(outbox: &str) -> String {
     let (names, times) = (times.join(", "), times.map(time).join(",\n  "));
     let others = "id, seq, operation, topic, order_key, content_type, headers, payload, token, tries, error";
     format!("
-INSERT INTO {outbox} ({others}, {names})
-SELECT {others},
-  {times}
-FROM unnest($1::uuid[], $2::bigint[], $3::uuid[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::bytea[], $9::uuid[],
-  $10::int[], $11::text[], $12::bigint[], $13::bigint[], $14::bigint[], $15::bigint[], $16::bigint[])
-  AS r ({others}, {names})
-ON CONFLICT (id) DO NOTHING")
+WITH ins AS (
+  INSERT INTO {outbox} ({others}, {names})
+  SELECT {others},
+    {times}
+  FROM unnest($1::uuid[], $2::bigint[], $3::uuid[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::bytea[], $9::uuid[],
+    $10::int[], $11::text[], $12::bigint[], $13::bigint[], $14::bigint[], $15::bigint[], $16::bigint[])
+    AS r ({others}, {names})
+  ON CONFLICT (id) DO NOTHING)
+SELECT {DURABLE}")
 }

@@ -1,6 +1,6 @@
 //! The SQL statements of the outbox, each with the reason why it is atomic.
 
-use super::{BACKEND, Form, text::Parameters};
+use super::{BACKEND, Form, session::DURABLE, text::Parameters};
 
 /// A column that, together with a `LIMIT (SELECT …)`, makes the planner prefer the plan that returns its
 /// first row soonest. That plan reads the index which has the wanted order.
@@ -233,7 +233,7 @@ u AS (
   UPDATE {outbox} m
   SET published_at = NULL, expires_at = NULL, dead_at = NULL, tries = 0, error = NULL, due_at = t.now
   FROM t WHERE m.id = ANY ($1::uuid[]) AND m.token IS NULL)
-SELECT count(*) AS messages FROM {outbox} WHERE id = ANY ($1::uuid[])"
+SELECT count(*) AS messages, {DURABLE} FROM {outbox} WHERE id = ANY ($1::uuid[])"
 
     /// Publishes those of the messages `$1` again that are dead letters.
     retry(outbox) "
@@ -241,17 +241,17 @@ WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 u AS (
   UPDATE {outbox} m SET dead_at = NULL, tries = 0, error = NULL, due_at = t.now
   FROM t WHERE m.id = ANY ($1::uuid[]) AND m.dead_at IS NOT NULL RETURNING 1)
-SELECT count(*) AS messages FROM u"
+SELECT count(*) AS messages, {DURABLE} FROM u"
 
     /// Deletes those of the messages `$1` that are dead letters.
     discard(outbox) "
 WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND dead_at IS NOT NULL RETURNING 1)
-SELECT count(*) AS messages FROM d"
+SELECT count(*) AS messages, {DURABLE} FROM d"
 
     /// Deletes those of the messages `$1` that are not published. A relay that holds one then marks nothing.
     delete(outbox) "
 WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND published_at IS NULL RETURNING 1)
-SELECT count(*) AS messages FROM d"
+SELECT count(*) AS messages, {DURABLE} FROM d"
 
     /// Counts the waiting messages and the dead letters, each up to `$1`, and reads the age of the oldest
     /// waiting message. A delayed job waits only from its time on. The `ORDER BY` makes the planner use the

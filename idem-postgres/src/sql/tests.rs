@@ -1,5 +1,6 @@
 //! Tests of the statements: which call waits for which, and that each part of a statement is needed.
 
+mod durable;
 mod forms;
 mod impossible;
 mod late;

@@ -41,7 +41,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
         S::SweepParts => parts::sweep(table, part).into(),
         S::Privileges => parts::PRIVILEGES.into(),
         S::KeyStatus => tombstones::status(table).into(),
-        S::Cancel => tombstones::cancel(table).into(),
+        S::Cancel => tombstones::cancel(table, form).into(),
         S::Entomb => tombstones::replace(table, None).into(),
         S::EntombParts => tombstones::replace(table, Some(part)).into(),
         S::OfScope => tombstones::of_scope(table).into(),

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use idem_core::error::StoreError;
+use idem_core::{encryption::Keyring, error::StoreError};
 use sqlx::{
     Connection as _,
     postgres::{PgConnection, PgPoolOptions},
@@ -39,7 +39,20 @@ impl PostgresStore {
     /// `Unavailable` if no connection can be made. `Invalid` if the URL is malformed, or if the server
     /// refuses the user or the database in it. Also as for [`with`](Self::with).
     pub async fn connect(url: &str) -> Result<Self, StoreError> {
-        let store = Self::connect_at_most(url, POOL_SIZE).await?;
+        Self::connect_sized(url, Settings::new()).await
+    }
+
+    /// Like [`connect`](Self::connect), with [encryption](idem_core::encryption). The other constructors take
+    /// [`Settings::keyring`].
+    ///
+    /// # Errors
+    /// As for [`connect`](Self::connect).
+    pub async fn connect_encrypted(url: &str, keyring: Keyring) -> Result<Self, StoreError> {
+        Self::connect_sized(url, Settings::new().keyring(keyring)).await
+    }
+
+    async fn connect_sized(url: &str, settings: Settings) -> Result<Self, StoreError> {
+        let store = Self::connect_at_most(url, POOL_SIZE, settings.clone()).await?;
         // A role that may not read the catalogs keeps the whole pool.
         let limit = Box::pin(store.connections.limit()).await.ok().flatten();
         let Some(limit) = limit.filter(|limit| *limit < POOL_SIZE + SPARE_CONNECTIONS) else {
@@ -48,16 +61,16 @@ impl PostgresStore {
         let size = limit.saturating_sub((limit / 5).clamp(1, SPARE_CONNECTIONS));
         tracing::warn!(limit, size, "Postgres allows this role few connections, so the pool is smaller");
         drop(timeout(POOL_TIMEOUT, store.pool().close()).await);
-        Self::connect_at_most(url, size).await
+        Self::connect_at_most(url, size, settings).await
     }
 
-    async fn connect_at_most(url: &str, size: u32) -> Result<Self, StoreError> {
+    async fn connect_at_most(url: &str, size: u32, settings: Settings) -> Result<Self, StoreError> {
         let (hosts, pool): (Hosts, _) = (url.parse()?, Self::pool_options());
         // With several hosts, one connection outside the pool watches the primary.
         let most = size.saturating_sub(hosts.are_several().into()).max(1);
         let server = Arc::new(OnceLock::new());
         let pool = reopen_in_shared_runtime(pool.max_connections(most), Arc::clone(&server));
-        let store = Self::connect_with(hosts, pool, Settings::new()).await?;
+        let store = Self::connect_with(hosts, pool, settings).await?;
         server.get_or_init(|| Arc::downgrade(store.connections.server()));
         store.write_sets.sharable.note_no_hooks();
         Ok(store)

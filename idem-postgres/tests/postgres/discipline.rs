@@ -3,6 +3,7 @@
 mod checks;
 #[cfg(feature = "tokio-postgres")]
 mod driver;
+mod exposure;
 mod hosts;
 mod logins;
 mod lost_tables;

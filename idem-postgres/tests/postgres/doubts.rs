@@ -51,7 +51,7 @@ async fn refusal(options: PgConnectOptions) -> String {
 }
 
 #[tokio::test]
-async fn check_warns_if_the_default_isolation_is_higher_than_that_of_a_step() {
+async fn a_default_isolation_above_that_of_a_step_has_to_be_accepted() {
     let server = Postgres::builder().setting("fsync", "on").setting("full_page_writes", "on").start().await;
     for (level, is_higher) in [("read committed", false), ("repeatable read", true), ("serializable", true)] {
         let rig = Rig::on(&server, 2, patient()).await;
@@ -61,7 +61,19 @@ async fn check_warns_if_the_default_isolation_is_higher_than_that_of_a_step() {
         ))
         .await;
         let store = PostgresStore::connect(&rig.database.url()).await.expect("a store");
-        let warnings = store.check().await.expect("it may be used").warnings;
+        for refusal in [store.migrate().await.err(), store.check().await.err()] {
+            assert_eq!(
+                refusal.is_some_and(|it| it.to_string().contains("accept_read_committed")),
+                is_higher,
+                "{level}"
+            );
+        }
+        let with = |settings| PostgresStore::with(store.pool().clone(), settings);
+        assert_eq!(
+            with(Settings::new().accept_read_committed()).await.unwrap().check().await.unwrap().warnings,
+            []
+        );
+        let warnings = with(Settings::new().for_command()).await.unwrap().check().await.unwrap().warnings;
         assert_eq!(format!("{warnings:?}"), if is_higher { "[IsolationLowered]" } else { "[]" }, "{level}");
     }
 }
@@ -95,7 +107,8 @@ async fn a_server_whose_commits_are_not_durable_is_refused() {
     assert_eq!(checked.server_version, version);
 
     let options = |name: &str, value: &str| rig.database.options().options([(name, value)]);
-    assert!(refusal(options("synchronous_commit", "off")).await.contains("synchronous_commit is off"));
+    let unsynced = PostgresStore::new(pool_to(options("synchronous_commit", "off"), 2)).await.unwrap();
+    unsynced.check().await.expect("each write turns the setting on");
     assert!(refusal(options("default_transaction_read_only", "on")).await.contains("read-only"));
     let empty = server.database().await;
     assert!(refusal(empty.options()).await.contains("call migrate"));

@@ -93,6 +93,7 @@ async fn an_unfit_transaction_commits_nothing_and_says_why() {
         ("ROLLBACK; BEGIN ISOLATION LEVEL REPEATABLE READ", ORDER, Invalid, "READ COMMITTED"),
         ("SET TRANSACTION READ ONLY", ORDER, RolledBack, "read-only"),
         ("SELECT 1 / 0", ORDER, RolledBack, "began no transaction"),
+        (ORDER, "COMMIT", Invalid, "other code"),
         (ORDER, "ROLLBACK", Invalid, "other code"),
         (ORDER, "ROLLBACK; BEGIN", Invalid, "other code"),
         (ORDER, "SELECT 1 / 0", RolledBack, "25P02"),

@@ -143,3 +143,30 @@ async fn after_a_lost_result_the_next_run_repeats_the_call_with_its_key() {
     };
     assert_eq!(answer.body(), &format!("again {first}"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_syncs_no_commit_forgets_no_payment_in_a_crash() {
+    for is_grouped in [false, true] {
+        let server = Postgres::builder().setting("autovacuum", "off").setting("bgwriter_lru_maxpages", "0");
+        let server = server.setting("synchronous_commit", "off").start().await;
+        let rig = Rig::on(&server, 4, patient()).await;
+        rig.sql("CHECKPOINT").await;
+        // Only a commit that waits then reaches the log.
+        let writer =
+            rig.count("SELECT pid::bigint FROM pg_stat_activity WHERE backend_type = 'walwriter'").await;
+        assert!(Command::new("sh").args(["-c", &format!("kill -STOP {writer}")]).status().unwrap().success());
+        if is_grouped {
+            rig.store.always_group();
+        }
+        let pay = async |mut op: Operation| {
+            op.effect("pay", Effect::at_most_once(), async |_| Ok(())).await?;
+            Ok::<_, BoxError>(op.complete(StoredResponse::new(201, "paid")?).await?)
+        };
+        let ran = Engine::new(rig.store.clone()).run(id("k"), print(1), &Policy::default(), pay).await;
+        assert!(matches!(ran, Ok(Answer::Executed(_))), "{ran:?}");
+        server.kill().await;
+        server.start().await;
+        let again = Engine::new(rig.another(2).await).run(id("k"), print(1), &Policy::default(), pay).await;
+        assert!(matches!(again, Ok(Answer::Replayed(_))), "{again:?}");
+    }
+}

@@ -3,6 +3,7 @@
 mod commits;
 mod dropped;
 mod fences;
+mod guard;
 mod halt;
 mod messages;
 mod savepoints;

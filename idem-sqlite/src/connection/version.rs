@@ -1,19 +1,20 @@
-//! Warns of a version of SQLite that can lose commits. The application's other dependencies may have chosen
+//! Refuses a version of SQLite that can lose commits. The application's other dependencies may have chosen
 //! the version.
 
 use sqlx::SqliteConnection;
-use tracing::warn;
 
-pub(super) async fn warn_of_bugs(connection: &mut SqliteConnection) -> sqlx::Result<()> {
+use super::error::Failure;
+
+pub(super) async fn check(connection: &mut SqliteConnection) -> Result<(), Failure> {
     let version: String = sqlx::query_scalar("SELECT sqlite_version()").fetch_one(connection).await?;
-    if has_wal_reset_bug(&version) {
-        warn!(
-            version,
-            "this SQLite has the WAL-reset bug, which can lose commits; use 3.51.3 or later, which \
-             libsqlite3-sys has from 0.37 on. `cargo tree -i libsqlite3-sys` shows what holds it back"
-        );
+    if !has_wal_reset_bug(&version) {
+        return Ok(());
     }
-    Ok(())
+    Err(Failure::invalid(format!(
+        "SQLite {version} has the WAL-reset bug, which can lose commits: update libsqlite3-sys to 0.37 or later, or \
+         the dependency that `cargo tree -i libsqlite3-sys` names. Or move the keys to Postgres with `idem copy`, \
+         and never to an empty store"
+    )))
 }
 
 /// The fix is in 3.51.3, and in the last releases of two older branches.

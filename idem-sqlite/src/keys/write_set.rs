@@ -63,17 +63,15 @@ const MAX_REPEATS: usize = 3;
 ///
 /// # Differences from Postgres
 ///
-/// * **`last_insert_rowid()` is valid only after a successful insert in the same write set.** Before that,
-///   and after an insert that was ignored or became an update, it may name a row of another operation.
-///   `changes()` likewise needs a statement before it.
+/// * `last_insert_rowid()` names only rows of the same write set, and fails with `RolledBack` before its first
+///   row. After an insert that was ignored or became an update, it names the row before. `changes()` needs a
+///   statement before it.
 /// * A statement has no time limit. A slow one holds the write lock, and also delays the replays that are in
 ///   its transaction. If it fails, those replays wait for the lock once more.
 /// * One SQL text may contain several statements. `BEGIN`, `COMMIT` and `ROLLBACK` fail with `RolledBack`
 ///   instead of `Invalid`.
 /// * [`execute_one`](Self::execute_one) counts no rows for a `SELECT` or a view.
-/// * **A parameter that you forget to bind is NULL,** so an `UPDATE` may change nothing and still commit.
-///   `execute_one` catches that. Postgres fails with `RolledBack`. Use `$1` and `$2` instead of `?`, which
-///   Postgres lacks and which SQLite numbers separately from them.
+/// * Use `$1` and `$2` instead of `?`, which Postgres lacks and which SQLite numbers separately from them.
 /// * SQLite commits text in an integer column, and an overflow as a float. Declare your tables `STRICT`,
 ///   which refuses both. A division by zero and NaN become NULL, which only `NOT NULL` refuses. A string that
 ///   contains NUL commits here, and fails on Postgres.
@@ -118,7 +116,7 @@ impl WriteSet {
     ///
     /// # Errors
     /// Those of [`SqliteStore::begin`] and [`OperationTx::complete`](crate::OperationTx::complete).
-    /// `RolledBack` if a statement failed, or tried to begin or end a transaction; the log has its number and
+    /// `RolledBack` if a statement failed, lacks a bound value, or tried to begin or end a transaction; the log has its number and
     /// SQLite's result code. `Invalid` if a value could not be encoded, or a text has a NUL character.
     ///
     /// # Cancel safety

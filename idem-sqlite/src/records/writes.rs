@@ -6,15 +6,18 @@ use idem_core::{
     outbox::{Message, MessageId},
     store::OperationId,
 };
-use sqlx::{Execute, Executor as _, SqlStr, Sqlite, sqlite::SqliteArguments};
+use sqlx::{Arguments as _, AssertSqlSafe, Execute, Executor as _, SqlStr, Sqlite, sqlite::SqliteArguments};
 
-use super::messages;
+use super::{messages, parameters};
 use crate::connection::{thread, write::Write};
 
 /// The first words of statements that change only rows.
 const SHARABLE: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"];
 /// The first words of statements for which SQLite certainly counts the changed rows.
 const COUNTED: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "REPLACE"];
+
+/// What `last_insert_rowid()` returns until a write set has inserted a row.
+const NO_ROW: i64 = i64::MIN;
 
 /// What the end of an operation writes besides its record.
 pub(crate) struct Writes {
@@ -32,6 +35,7 @@ pub(crate) struct Statement {
     is_persistent: bool,
     is_sharable: bool,
     needs_one_row: bool,
+    reads_row_id: bool,
 }
 
 impl Writes {
@@ -43,6 +47,11 @@ impl Writes {
     /// Runs the statements, and adds the messages. After an error, the transaction has to be rolled back,
     /// because SQLite keeps the earlier rows.
     pub(crate) async fn run(&self, write: &mut Write) -> Result<(), StoreError> {
+        if self.statements.iter().any(|statement| statement.reads_row_id) {
+            forget_row_id(write)
+                .await
+                .map_err(|error| refusal(StoreErrorKind::Unavailable, 1, "failed").with_source(error))?;
+        }
         // Each text is sent by itself, since sqlx counts `$1` across all statements of a text.
         for statement in &self.statements {
             statement.run(write).await?;
@@ -72,12 +81,29 @@ impl Statement {
         if sql.as_str().contains('\0') {
             return Err(refusal(StoreErrorKind::Invalid, number, "has a NUL character in its text"));
         }
+        let (needed, bound) = (parameters::needed_by(sql.as_str()), arguments.len());
+        if bound < needed {
+            // As on Postgres, where the server refuses it.
+            return Err(refusal(
+                StoreErrorKind::Unavailable,
+                number,
+                &format!("binds {bound} of {needed} values"),
+            ));
+        }
         let is_sharable = is_one_statement(sql.as_str(), &SHARABLE);
-        Ok(Self { number, sql, arguments, is_persistent, is_sharable, needs_one_row })
+        let reads_row_id = sql.as_str().to_ascii_lowercase().contains("last_insert_rowid");
+        Ok(Self { number, sql, arguments, is_persistent, is_sharable, needs_one_row, reads_row_id })
     }
 
     async fn run(&self, write: &mut Write) -> Result<(), StoreError> {
         let failed = |why: &str| refusal(StoreErrorKind::Unavailable, self.number, why);
+        // A text of several statements may insert the row itself.
+        if self.reads_row_id && self.is_sharable {
+            let read = sqlx::query_scalar::<_, i64>("SELECT last_insert_rowid()").fetch_one(&mut **write);
+            if read.await.map_err(|error| failed("failed").with_source(error))? == NO_ROW {
+                return Err(failed("reads last_insert_rowid(), but no row was inserted before it"));
+            }
+        }
         let rows = self.count(write).await.map_err(|error| {
             let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
             let why = code.map_or("failed".to_owned(), |code| format!("failed with code {code}"));
@@ -116,6 +142,14 @@ impl Statement {
         }
         Ok(rows.iter().sum())
     }
+}
+
+/// The connection remembers the row that another operation has inserted last, and only an insert replaces that.
+async fn forget_row_id(write: &mut Write) -> sqlx::Result<()> {
+    let sql = format!(
+        "CREATE TEMP TABLE IF NOT EXISTS idem_row_id (unused); REPLACE INTO temp.idem_row_id (rowid) VALUES ({NO_ROW})"
+    );
+    sqlx::query(AssertSqlSafe(sql)).execute(&mut **write).await.map(drop)
 }
 
 async fn total_changes(write: &mut Write) -> sqlx::Result<u64> {

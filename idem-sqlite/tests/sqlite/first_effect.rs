@@ -147,7 +147,7 @@ async fn work_that_fails_before_its_effect_frees_the_key() {
 #[tokio::test]
 async fn the_start_record_of_the_claim_is_sealed() {
     let (rig, store) = stores().await;
-    let store = store.encrypted(Keyring::new(&[7; 32]).unwrap());
+    let store = store.__with_keyring(Keyring::new(&[7; 32]).unwrap());
     rig.sql(
         "CREATE TABLE first (data BLOB);
          CREATE TRIGGER first AFTER INSERT ON idempotency_key BEGIN INSERT INTO first VALUES (new.recovery_data); END",

@@ -308,3 +308,47 @@ async fn a_full_disk_commits_nothing_partly() {
     assert_eq!((ends, running.end(end).await), (vec![Ok(()); 2], Err(RolledBack)));
     assert_whole(&rig, 4).await;
 }
+
+#[tokio::test]
+async fn a_forgotten_bind_commits_nothing() {
+    let rig = Rig::new().await;
+    for (sql, binds, end) in [
+        ("UPDATE orders SET item = $2 WHERE item = $1", 1, Err(RolledBack)),
+        ("UPDATE orders SET item = ? WHERE item = ?", 1, Err(RolledBack)),
+        ("UPDATE orders SET item = $3 WHERE item = $1", 2, Err(RolledBack)),
+        ("DELETE FROM orders WHERE id = ?; DELETE FROM orders WHERE id = ?", 1, Err(RolledBack)),
+        ("DELETE FROM orders WHERE id = ?2", 1, Err(RolledBack)),
+        ("DELETE FROM orders WHERE id = $1; DELETE FROM orders WHERE id = $1", 1, Ok(())),
+        ("DELETE FROM orders WHERE id = $2", 2, Ok(())),
+        ("DELETE FROM orders /* $2? */ WHERE item IN ('it''s $5?', $1) -- why?", 1, Ok(())),
+        (r#"SELECT 1 AS a$2, 2 AS "b?", 3 AS [c?], 4 AS `d?`, 5 - 1 / 2 AS é$3, ?"#, 1, Ok(())),
+    ] {
+        let member = Member::new(&rig.store, SOUND).await;
+        let query = (0..binds).fold(sqlx::query(sql), |query, _| query.bind("none"));
+        assert_eq!(Member { writes: member.writes.execute(query), ..member }.complete().await, end, "{sql}");
+    }
+    assert_whole(&rig, 4).await;
+}
+
+#[tokio::test]
+async fn no_write_set_sees_the_row_id_of_another() {
+    let rig = Rig::new().await;
+    rig.sql(
+        "CREATE TABLE customers (id INTEGER PRIMARY KEY, name UNIQUE); CREATE TABLE carts (name, customer)",
+    )
+    .await;
+    rig.sql("INSERT INTO customers (name) VALUES ('Ann')").await;
+    let mut ends = Vec::new();
+    for name in ["Bob", "Ann", "Eve"] {
+        let (running, op) = Running::start(rig.store.clone(), name).await;
+        let writes = rig
+            .store
+            .write_set(op)
+            .execute(sqlx::query("INSERT OR IGNORE INTO customers (name) VALUES ($1)").bind(name))
+            .execute(sqlx::query("INSERT INTO carts VALUES ($1, LAST_INSERT_ROWID())").bind(name));
+        ends.push(Member { key: name.to_owned(), running, writes });
+    }
+    assert_eq!(together(ends).await, [Ok(()), Err(RolledBack), Ok(())]);
+    assert_eq!(rig.count("carts").await, 2);
+    assert_eq!(rig.count("carts JOIN customers ON id = customer AND customers.name = carts.name").await, 2);
+}

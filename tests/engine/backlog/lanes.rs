@@ -96,3 +96,26 @@ async fn a_stop_does_not_wait_for_the_tries_of_a_lane() {
     running.stop(MINUTE).await;
     assert_eq!(asked.elapsed(), Duration::ZERO);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_healthy_route_does_not_release_the_brake_of_one_whose_provider_is_down() {
+    let mut calls = Vec::new();
+    for has_neighbour in [false, true] {
+        let shop = Shop::new();
+        fail_many(&shop, 800, Kind::Bad).await;
+        sleep(2 * MINUTE).await;
+        let _running = shop.worker().grace(Duration::ZERO).spawn();
+        for _ in 0..35 * 5 {
+            if has_neighbour {
+                shop.fail("other", Kind::Fresh).await;
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+        let books = shop.provider.books();
+        calls
+            .push(books.orders.iter().filter(|it| it.kind == Kind::Bad && it.first_repeat.is_some()).count());
+        drop(books);
+        assert_eq!(shop.booked() > 100, has_neighbour);
+    }
+    assert!(matches!(calls[..], [alone, beside] if beside <= alone), "{calls:?}");
+}

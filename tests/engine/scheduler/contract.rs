@@ -63,7 +63,10 @@ impl SearchHarness for Fixture {
 impl JobHarness for Fixture {
     /// It has no inbox, no statements, no encoded records, and nothing to copy.
     fn may_lack(&self, ability: &str) -> bool {
-        matches!(ability, "add_marker" | "commit_in_work" | "damage_record" | "export_rows" | "failing_events")
+        matches!(
+            ability,
+            "add_marker" | "commit_in_work" | "damage_record" | "export_rows" | "failing_events"
+        )
     }
 
     async fn add_slowly(&self, message: Message, meanwhile: BoxFuture<'_, ()>) -> bool {

@@ -55,7 +55,7 @@ macro_rules! forward {
             }
 
             fn encrypted(self, keyring: Keyring) -> Self {
-                self.encrypted(keyring)
+                self.__with_keyring(keyring)
             }
 
             fn pool(&self) -> &Pool<$database> {

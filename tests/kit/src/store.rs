@@ -51,7 +51,7 @@ pub trait TestStore: Search + OutboxStore + Clone {
     /// The store's `connect`.
     async fn connect(url: &str) -> Result<Self, StoreError>;
 
-    /// The store's `encrypted`.
+    /// Stands for another process with these keys.
     #[must_use]
     fn encrypted(self, keyring: Keyring) -> Self;
 

@@ -18,7 +18,10 @@ mod postgres {
     pub(crate) mod shop;
 
     async fn connect(url: &str) -> Result<Store, idem::BoxError> {
-        Ok(Store::connect(url).await?)
+        Ok(match crate::keyring()? {
+            Some(keyring) => Store::connect_encrypted(url, keyring).await?,
+            None => Store::connect(url).await?,
+        })
     }
 }
 
@@ -29,18 +32,23 @@ mod sqlite {
     pub(crate) mod shop;
 
     async fn connect(url: &str) -> Result<Store, idem::BoxError> {
-        if !crate::has_first_effect() {
-            return Ok(Store::connect(url).await?);
-        }
-        Ok(Store::with(url.parse()?, idem::sqlite::Settings::new().first_effect_with_claim()).await?)
+        use idem::sqlite::Settings;
+
+        let settings = crate::keyring()?.into_iter().fold(Settings::new(), Settings::keyring);
+        let settings = if crate::has_first_effect() { settings.first_effect_with_claim() } else { settings };
+        Ok(Store::with(url.parse()?, settings).await?)
     }
 }
 
 use std::time::Duration;
 
-use idem::BoxError;
+use idem::{BoxError, encryption::Keyring};
 use provider::Provider;
 use tokio::net::TcpListener;
+
+fn keyring() -> Result<Option<Keyring>, BoxError> {
+    Ok(std::env::var_os("IDEM_KEYRING").map(|_| Keyring::from_env()).transpose()?)
+}
 
 fn has_first_effect() -> bool {
     std::env::var_os("SOAK_FIRST_EFFECT").is_some()

@@ -11,7 +11,6 @@ use axum::{
 };
 use idem::{
     BoxError, Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, StoredResponse,
-    encryption::Keyring,
     engine::EffectName,
     outbox::{Message, Outgoing, Publisher},
     service::Service,
@@ -216,10 +215,7 @@ fn service(engine: &Engine, shop: &Shop) -> Service<Shop> {
 
 pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) -> Result<(), BoxError> {
     let terminated = stop::terminated()?;
-    let mut store = super::connect(url).await?;
-    if std::env::var_os("IDEM_KEYRING").is_some() {
-        store = store.encrypted(Keyring::from_env()?);
-    }
+    let store = super::connect(url).await?;
     store.migrate().await?;
     store.check().await?;
     let policy = policy(retention + GRACE);

@@ -161,11 +161,11 @@ impl Shop {
             let url = format!("sqlite://{}/shop.db", folder.path().display());
             let store = SqliteStore::connect(&url).await.expect("a store");
             store.migrate().await.expect("migrated");
-            let store = keys.into_iter().fold(store, SqliteStore::encrypted);
+            let store = keys.into_iter().fold(store, SqliteStore::__with_keyring);
             (Arc::new(store.clone()), Engine::new(store.clone()), url, Database::Sqlite(store))
         } else {
             let world = World::new().await;
-            let store = keys.into_iter().fold(world.store.clone(), idem::PostgresStore::encrypted);
+            let store = keys.into_iter().fold(world.store.clone(), idem::PostgresStore::__with_keyring);
             (
                 Arc::new(store.clone()),
                 Engine::new(store),

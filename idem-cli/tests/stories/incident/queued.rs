@@ -213,13 +213,18 @@ async fn a_failing_job_is_retried_and_an_old_dead_one_gets_a_warning(incident: I
     incident.tells(&["jobs"], 0, &["The job has ended"]).await;
     assert_eq!(incident.jobs(&[], "has_ended").await, [true]);
     shop.elapse(31 * DAY).await;
-    for retry in [
-        &["outbox", "retry", "--dry-run"][..],
-        &["jobs", "retry", "dead", "--dry-run"],
-        &["outbox", "retry", "--yes"],
-    ] {
+    for retry in [&["outbox", "retry", "--dry-run"][..], &["jobs", "retry", "dead", "--dry-run"]] {
         incident.tells(retry, 0, &["dead for 1month", "may pay again"]).await;
     }
+
+    // Nothing shows any longer that it was paid in another way.
+    shop.queue("payout", "young", "429").await;
+    shop.is_mended.store(false, Ordering::Relaxed);
+    shop.pass(&["payout"], 1).await;
+    incident.tells(&["outbox", "retry", "--yes"], 0, &["1 message will be sent again", "was skipped"]).await;
+    incident.tells(&["jobs", "retry", "--name", "payout", "--yes"], 3, &["was skipped", "by its id"]).await;
+    assert_eq!(incident.jobs(&["--state", "dead"], "tries").await, [1]);
+    incident.tells(&["jobs", "retry", "dead", "--yes"], 0, &["1 job will be tried again"]).await;
 }
 
 async fn a_retry_of_dead_letters_names_the_command_for_failing_jobs(incident: Incident) {

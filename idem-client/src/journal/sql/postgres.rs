@@ -3,7 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use idem_core::error::{StoreError, StoreErrorKind};
+use idem_core::{
+    error::{StoreError, StoreErrorKind},
+    store::__private::api_roles,
+};
 use sqlx::{FromRow, PgPool, Row as _, postgres::PgRow};
 use tokio::time::Instant;
 
@@ -77,12 +80,13 @@ impl PostgresJournal {
     }
 
     /// Opens the journal in this schema, and creates the table if it is missing. Converts a table from before
-    /// release 0.1.0.
+    /// release 0.1.0. Revokes the grants of the roles `anon`, `authenticated`, `anonymous` and `web_anon`, with which
+    /// some hosts serve a public API, unless the schema or row level security shuts them out.
     ///
     /// # Errors
     /// `Unavailable` if the database does not respond within 10 seconds, or refuses a statement. `Invalid` if
     /// row level security hides intents from this role, since their names would get new keys, or if the table
-    /// has an unknown or newer format.
+    /// has an unknown or newer format. Also, with the statements to run, if it cannot safely revoke those grants.
     pub async fn open_in(pool: PgPool, schema: &str) -> Result<Self, StoreError> {
         let fresh = Connections::fresh(&pool);
         Self::prepare(pool, fresh, schema).await
@@ -124,7 +128,29 @@ impl PostgresJournal {
                 return Err(error);
             }
         }
+        journal.end_exposure(schema).await?;
         Ok(Self { connections: Connections::new(pool), ..journal })
+    }
+
+    /// Revokes the grants of the roles with which a generated API serves the public.
+    async fn end_exposure(&self, schema: &str) -> Result<(), StoreError> {
+        let list = async |array: String| {
+            let names = [schema, "idem_intent"].map(|name| Value::Text(name.to_owned()));
+            ask::<(Vec<String>,)>(&self.connections, &format!("SELECT {array}"), &names)
+                .await
+                .map(|(list,)| list)
+        };
+        let revocations = list(api_roles::revocations()).await?;
+        if revocations.is_empty() {
+            return Ok(());
+        }
+        let dependants = list(api_roles::dependants()).await?;
+        if dependants.is_empty() {
+            // This role may not be the owner, or another process may be faster. Only the outcome counts.
+            drop(self.connections.run(Kind::Script, &revocations.join("; "), &[]).await);
+        }
+        api_roles::refusal(&list(api_roles::revocations()).await?, &dependants)
+            .map_or(Ok(()), |reason| Err(StoreError::new(StoreErrorKind::Invalid, "open").because(reason)))
     }
 
     async fn layout(&self) -> Result<Layout, StoreError> {

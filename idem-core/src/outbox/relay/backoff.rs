@@ -28,9 +28,9 @@ pub(super) fn for_job(payload: &[u8], tries: u32) -> Duration {
     }
 }
 
-/// Returns the backoff of a job that has waited in vain for another crashed job. Its tries do not grow, so
-/// the backoff is at least 8 s. The job then spends more time outside a slot than waiting in one.
-pub(super) fn for_locked_out_job(payload: &[u8], tries: u32) -> Duration {
+/// Returns the backoff of a job that was not started. Its tries do not grow, so the backoff is at least 8 s.
+/// A job that waits for another crashed one then spends more time outside a slot than in one.
+pub(super) fn for_unstarted_job(payload: &[u8], tries: u32) -> Duration {
     for_job(payload, tries.max(3))
 }
 

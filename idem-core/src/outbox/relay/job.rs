@@ -138,7 +138,9 @@ async fn run(
         }
     };
     match result {
-        Err(AttemptError::Failed(cause)) if crash_lock.has_timed_out() => Err(AttemptError::LockedOut(cause)),
+        Err(AttemptError::Failed(cause)) if crash_lock.has_timed_out() => {
+            Err(AttemptError::NotStarted(cause))
+        }
         result => result,
     }
 }
@@ -157,8 +159,8 @@ pub(super) fn failure(
         let retry_after = backoff::for_early_job(*delay);
         return FailedMessage { id, error, tries: message.tries(), retry_after, is_dead: false };
     }
-    if matches!(failure, AttemptError::LockedOut(_)) {
-        let retry_after = backoff::for_locked_out_job(message.payload(), message.tries());
+    if matches!(failure, AttemptError::NotStarted(_)) {
+        let retry_after = backoff::for_unstarted_job(message.payload(), message.tries());
         return FailedMessage { id, error, tries: message.tries(), retry_after, is_dead: false };
     }
     if matches!(failure, AttemptError::Open(_)) {

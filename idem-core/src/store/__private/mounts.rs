@@ -1,18 +1,23 @@
-//! Warns of a SQLite file that is mounted without its folder.
+//! Refuses a SQLite file that is mounted without its folder.
 
 use std::{fs, path::Path};
 
-/// Logs a warning if the file is a mount point itself, since its write-ahead log then lies on another file
-/// system. Only Linux lists its mounts in that place.
-pub fn warn_of_mounted_file(path: &Path) {
-    let (Ok(path), Ok(mounts)) = (fs::canonicalize(path), fs::read("/proc/self/mountinfo")) else { return };
-    if is_listed(&path.to_string_lossy(), &String::from_utf8_lossy(&mounts)) {
-        tracing::warn!(
-            file = %path.display(),
-            "this SQLite file is mounted without its folder, so its newest commits, which are in the -wal file \
-             beside it, are lost with the container; mount the folder"
-        );
+/// Only Linux lists its mounts in the place where this looks.
+///
+/// # Errors
+/// The reason, if the file is a mount point itself. Its write-ahead log then lies on another file system.
+pub fn check_mount(path: &Path) -> Result<(), String> {
+    let (Ok(path), Ok(mounts)) = (fs::canonicalize(path), fs::read("/proc/self/mountinfo")) else {
+        return Ok(());
+    };
+    if !is_listed(&path.to_string_lossy(), &String::from_utf8_lossy(&mounts)) {
+        return Ok(());
     }
+    Err(format!(
+        "{} is mounted without its folder, so its newest commits, which are in the -wal file beside it, would be \
+         lost with the container: mount the folder",
+        path.display()
+    ))
 }
 
 /// The fifth field of each line is the mount point, with four characters in octal.

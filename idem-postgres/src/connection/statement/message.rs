@@ -23,7 +23,7 @@ pub(crate) fn is_handshake(error: &sqlx::Error) -> bool {
 pub(super) fn remedy(error: &sqlx::Error) -> Option<&'static str> {
     if matches!(error, sqlx::Error::Tls(why) if why.to_string().contains("without TLS")) {
         return Some(
-            "sslmode needs TLS: turn on a TLS feature of sqlx 0.9, such as tls-rustls or tls-native-tls; a feature \
+            "sslmode needs TLS: turn on the feature tls-rustls of idem-keys, or a TLS feature of sqlx 0.9; a feature \
              of another version of sqlx does not count",
         );
     }
@@ -123,7 +123,7 @@ impl Refusal {
         if has_tls || !is_about_tls {
             return self.to_string();
         }
-        format!("{self}; if the server demands TLS, turn on a TLS feature of sqlx 0.9, such as tls-rustls")
+        format!("{self}; if the server demands TLS, turn on the feature tls-rustls of idem-keys")
     }
 }
 

@@ -110,6 +110,8 @@ pub(super) fn end_session(connection: &mut PgConnection) {
     while connection.is_in_transaction() {
         Manager::start_rollback(connection);
     }
-    // Only this call of the driver queues a text before it waits for earlier replies.
-    drop(Manager::begin(connection, Some(END_SESSION.into_sql_str())).now_or_never());
+    // Only this call of the driver queues a text before it waits for earlier replies. If the role may not end its
+    // session, the refusal has to stop the next statement. So if this poll has read it, another one is queued.
+    let mut end = || Manager::begin(connection, Some(END_SESSION.into_sql_str())).now_or_never();
+    while matches!(end(), Some(Err(sqlx::Error::Database(_)))) {}
 }

@@ -27,7 +27,7 @@ use tokio::{
 use super::adapter::{DriverError, Transaction};
 use crate::{
     connection::{Backend, Bind as _, Call, Columns, Connections, DENIED, Failure, Kind, Priority, Texts},
-    sql::Statement,
+    sql::{CLOSE_GUARD, DECLARE_GUARD, Form, Statement},
 };
 
 const BEGINNING: &str = "begin";
@@ -57,6 +57,7 @@ pub(crate) struct OtherDriverTx<T: Transaction> {
     identity: Identity,
     /// A statement has failed, or may still arrive.
     is_spoiled: bool,
+    is_guarded: bool,
     _open: Arc<()>,
 }
 
@@ -83,6 +84,7 @@ impl<T: Transaction> OtherDriverTx<T> {
             connections: connections.clone(),
             identity: Identity::default(),
             is_spoiled: false,
+            is_guarded: false,
             _open: connections.overload().other_driver_transactions.count_one(),
         };
         tx.identity = tx.row(BEGINNING, Statement::Identity, Texts::default()).await?;
@@ -157,11 +159,35 @@ impl<T: Transaction> OtherDriverTx<T> {
         values: Texts,
         timed_out: impl Future<Output = ()> + Send,
     ) -> Result<Option<R>, Failure> {
+        let connections = self.connections.clone();
+        let sql = connections.catalogue().for_other_driver(statement, connections.form());
+        self.send_text(sql, values, timed_out).await
+    }
+
+    /// Lets only the store commit the transaction. The guard was not tested on Citus.
+    pub(crate) async fn declare_guard(&mut self) -> Result<(), StoreError> {
+        self.is_guarded = self.connections.form() == Form::Local;
+        self.send_if_guarded(BEGINNING, DECLARE_GUARD).await
+    }
+
+    async fn send_if_guarded(&mut self, call: &'static str, sql: &str) -> Result<(), StoreError> {
+        if self.is_guarded {
+            let timed_out = sleep(self.connections.call_timeout());
+            let sent = self.send_text::<IgnoredAny>(sql, Texts::default(), timed_out).await;
+            sent.map_err(|failure| failure.into_error(call))?;
+        }
+        Ok(())
+    }
+
+    async fn send_text<R: DeserializeOwned>(
+        &mut self,
+        sql: &str,
+        values: Texts,
+        timed_out: impl Future<Output = ()> + Send,
+    ) -> Result<Option<R>, Failure> {
         if std::mem::replace(&mut self.is_spoiled, true) {
             return Err(DriverError::new("an earlier statement has failed", Some("25P02")).into_failure());
         }
-        let connections = self.connections.clone();
-        let sql = connections.catalogue().for_other_driver(statement, connections.form());
         let sent = tokio::select! {
             biased;
             row = Box::pin(self.fetch(sql, &values.0)) => row.map_err(DriverError::into_failure),
@@ -189,13 +215,13 @@ impl<T: Transaction> OtherDriverTx<T> {
         Ok(())
     }
 
-    /// Checks that the transaction is still the one that began. In another one, the record would be written
-    /// without the application's rows.
+    /// Checks that the transaction is still the one that began, and lets it commit. In another one, the record
+    /// would be written without the application's rows.
     pub(crate) async fn check_open(&mut self) -> Result<(), StoreError> {
         let now: Identity = self.row(COMMITTING, Statement::Identity, Texts::default()).await?;
         self.identity.has_role = now.has_role;
         if now.xid == self.identity.xid {
-            return Ok(());
+            return self.send_if_guarded(COMMITTING, CLOSE_GUARD).await;
         }
         Err(StoreError::new(StoreErrorKind::Invalid, COMMITTING)
             .because("the transaction was never begun, or other code has committed it or rolled it back"))

@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection, Row as _};
 use super::texts::texts;
 use crate::{PostgresStore, Settings};
 
-const SCRIPTS: [&str; 10] = [
+const SCRIPTS: [&str; 11] = [
     "fast.sql",
     "groups.sql",
     "parts.sql",
@@ -19,6 +19,7 @@ const SCRIPTS: [&str; 10] = [
     "sessions.sql",
     "tombstones.sql",
     "copy.sql",
+    "durable.sql",
 ];
 
 /// The part of a script from one `PREPARE` to the next.

@@ -8,11 +8,11 @@ INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, f
 VALUES ($1, $2, gen_random_uuid(), gen_random_uuid(), 1, 'idem tombstone, without a request'::bytea, 'completed', 1, 0, statement_timestamp(), statement_timestamp(),
   'infinity', 'epoch', statement_timestamp(), statement_timestamp() + $3::bigint * interval '1 microsecond', $4, $5, $6, $7)
 ON CONFLICT (scope, key) DO NOTHING
-RETURNING token
+RETURNING token, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
 ;
 
 -- checkpoint
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
   WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
@@ -35,7 +35,7 @@ SELECT verdict FROM j
 ;
 
 -- checkpoint as text
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
   WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
@@ -58,7 +58,7 @@ SELECT to_json(answer.*)::text AS value FROM (SELECT verdict FROM j) answer
 ;
 
 -- checkpoint_parts
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
   WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
@@ -89,7 +89,7 @@ SELECT verdict FROM j
 ;
 
 -- checkpoint_parts as text
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
   WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
@@ -119,9 +119,18 @@ added AS (
 SELECT to_json(answer.*)::text AS value FROM (SELECT verdict FROM j) answer
 ;
 
+-- citus_cancel
+INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint, claimed_at, lease_until,
+  repeat_until, created_at, ended_at, expires_at, name, response_code, response_headers, response_body)
+VALUES ($1, $2, gen_random_uuid(), gen_random_uuid(), 1, 'idem tombstone, without a request'::bytea, 'completed', 1, 0, statement_timestamp(), statement_timestamp(),
+  'infinity', 'epoch', statement_timestamp(), statement_timestamp() + $3::bigint * interval '1 microsecond', $4, $5, $6, $7)
+ON CONFLICT (scope, key) DO NOTHING
+RETURNING token, NULL
+;
+
 -- citus_checkpoint_parts
 WITH c AS MATERIALIZED (
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
   WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
@@ -154,7 +163,7 @@ SELECT verdict FROM j
 
 -- citus_checkpoint_parts as text
 WITH c AS MATERIALIZED (
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
   WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
@@ -564,7 +573,7 @@ FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, pic
 
 -- citus_resolve
 WITH c AS MATERIALIZED (
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3
     AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
@@ -603,7 +612,7 @@ SELECT verdict FROM j
 
 -- citus_resolve_parts
 WITH c AS MATERIALIZED (
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3
     AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
@@ -764,7 +773,7 @@ SELECT count(*) AS swept FROM d
 ;
 
 -- claim
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $8, true) AS lock_timeout, clock_timestamp() AS now),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $8, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END, clock_timestamp() AS now),
 ins AS (
   INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
@@ -803,7 +812,7 @@ FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND NOT E
 
 -- complete
 WITH t AS MATERIALIZED (
-  SELECT set_config('lock_timeout', $5, true) AS lock_timeout, now, now + $9 * interval '1 microsecond' AS kept_until
+  SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END, now, now + $9 * interval '1 microsecond' AS kept_until
   FROM clock_timestamp() AS now),
 u AS (
   UPDATE "public"."idempotency_key" k
@@ -822,7 +831,7 @@ WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND NOT 
 
 -- complete as text
 WITH t AS MATERIALIZED (
-  SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout, now, now + ($9::text::INT8) * interval '1 microsecond' AS kept_until
+  SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END, now, now + ($9::text::INT8) * interval '1 microsecond' AS kept_until
   FROM clock_timestamp() AS now),
 u AS (
   UPDATE "public"."idempotency_key" k
@@ -884,7 +893,7 @@ FROM "public"."idempotency_key_decision" WHERE scope = $1 AND key = $2 ORDER BY 
 
 -- delete_published
 WITH d AS (DELETE FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[]) AND published_at IS NOT NULL RETURNING 1)
-SELECT count(*) AS erased FROM d
+SELECT count(*) AS erased, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM d
 ;
 
 -- emitted_messages
@@ -903,7 +912,7 @@ u AS (
       ended_at = coalesce(r.ended_at, k.ended_at), expires_at = coalesce(r.expires_at, k.expires_at)
   FROM r WHERE k.scope = r.scope AND k.key = r.key AND k.operation = r.operation AND k.version = r.version
   RETURNING k.scope, k.key, k.operation)
-SELECT count(*) AS replaced FROM u
+SELECT count(*) AS replaced, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM u
 ;
 
 -- entomb_parts
@@ -919,7 +928,7 @@ u AS (
   FROM r WHERE k.scope = r.scope AND k.key = r.key AND k.operation = r.operation AND k.version = r.version
   RETURNING k.scope, k.key, k.operation),
 d AS (DELETE FROM "public"."idempotency_key_part" p USING u WHERE p.scope = u.scope AND p.key = u.key AND p.operation = u.operation)
-SELECT count(*) AS replaced FROM u
+SELECT count(*) AS replaced, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM u
 ;
 
 -- erase_decisions
@@ -929,7 +938,7 @@ WITH p AS MATERIALIZED (
     SELECT FROM "public"."idempotency_key" k WHERE k.scope = b.scope AND k.key = b.key AND k.operation = b.operation AND k.ended_at IS NULL)
   GROUP BY b.key, b.operation),
 d AS (DELETE FROM "public"."idempotency_key_decision" b USING p WHERE $2::bool AND b.scope = $1 AND b.key = p.key AND b.operation = p.operation)
-SELECT coalesce(sum(n), 0)::bigint AS erased FROM p
+SELECT coalesce(sum(n), 0)::bigint AS erased, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM p
 ;
 
 -- erase_parts
@@ -939,7 +948,7 @@ WITH p AS MATERIALIZED (
     SELECT FROM "public"."idempotency_key" k WHERE k.scope = b.scope AND k.key = b.key AND k.operation = b.operation AND k.recovery_point IS NOT NULL)
   GROUP BY b.key, b.operation),
 d AS (DELETE FROM "public"."idempotency_key_part" b USING p WHERE $2::bool AND b.scope = $1 AND b.key = p.key AND b.operation = p.operation)
-SELECT coalesce(sum(n), 0)::bigint AS erased FROM p
+SELECT coalesce(sum(n), 0)::bigint AS erased, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM p
 ;
 
 -- export_decided
@@ -1018,7 +1027,7 @@ SET checkpoint = $6, recovery_point = $7, recovery_data = $8, version = k.versio
 WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
   AND set_config('lock_timeout', $5, true) IS NOT NULL AND k.checkpoint < $6 AND $9 <> 'again'
   AND CASE WHEN $9 = 'until' THEN k.xmax = 0 OR k.xmax = k.xmin ELSE true END
-RETURNING 'written' AS verdict, CASE WHEN NOT $11 THEN set_config('synchronous_commit', 'off', true) END
+RETURNING 'written' AS verdict, CASE WHEN NOT $11 THEN set_config('synchronous_commit', 'off', true) ELSE CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END END
 ;
 
 -- fast_complete
@@ -1030,7 +1039,7 @@ SET status = 'completed', response_code = $6, response_headers = $7, response_bo
       repeat_until = CASE WHEN $10 IS NULL THEN k.repeat_until ELSE 'infinity' END
 WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
   AND set_config('lock_timeout', $5, true) IS NOT NULL
-RETURNING 'written' AS verdict
+RETURNING 'written' AS verdict, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
 ;
 
 -- fast_fence
@@ -1169,7 +1178,7 @@ SET status = 'completed', response_code = r.code, response_headers = r.headers, 
       ended_at = r.now, expires_at = GREATEST(k.expires_at, r.now + r.retention * interval '1 microsecond')
 FROM r
 WHERE k.ctid = r.at AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
-RETURNING r.n
+RETURNING r.n, (SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END)
 ;
 
 -- group_of_marks
@@ -1185,7 +1194,7 @@ SET checkpoint = r.checkpoint, recovery_point = r.name, recovery_data = r.data, 
       WHEN r.repeat = 'until' THEN LEAST(k.repeat_until, r.now + r.span * interval '1 microsecond') ELSE k.repeat_until END
 FROM r
 WHERE k.ctid = r.at AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress' AND k.checkpoint < r.checkpoint
-RETURNING r.n, (SELECT CASE WHEN NOT $10 THEN set_config('synchronous_commit', 'off', true) END)
+RETURNING r.n, (SELECT CASE WHEN NOT $10 THEN set_config('synchronous_commit', 'off', true) ELSE CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END END)
 ;
 
 -- group_of_seeks
@@ -1210,7 +1219,7 @@ ins AS (
   FROM f, t WHERE f.status IS NULL AND f.is_claim
   ORDER BY f.scope COLLATE "C", f.key COLLATE "C"
   ON CONFLICT (scope, key) DO NOTHING
-  RETURNING attempt, operation, token, fingerprint, checkpoint)
+  RETURNING attempt, operation, token, fingerprint, checkpoint, (SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END))
 SELECT NULL::bigint AS n, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged,
   operation, token, fingerprint, NULL::smallint AS response_code,
   NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
@@ -1275,31 +1284,37 @@ SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_bac
 ;
 
 -- import_decisions
-INSERT INTO "public"."idempotency_key_decision" (scope, key, operation, token, decision, decided_by, reason, decided_at)
-SELECT $1::text, $2::text, operation, n - cardinality($3::uuid[]), decision, by, reason, 'epoch'::timestamptz + at * interval '1 microsecond'
-FROM unnest($3::uuid[], $4::text[], $5::text[], $6::text[], $7::bigint[]) WITH ORDINALITY AS r (operation, decision, by, reason, at, n)
-ON CONFLICT (scope, key, operation, token) DO NOTHING
+WITH ins AS (
+  INSERT INTO "public"."idempotency_key_decision" (scope, key, operation, token, decision, decided_by, reason, decided_at)
+  SELECT $1::text, $2::text, operation, n - cardinality($3::uuid[]), decision, by, reason, 'epoch'::timestamptz + at * interval '1 microsecond'
+  FROM unnest($3::uuid[], $4::text[], $5::text[], $6::text[], $7::bigint[]) WITH ORDINALITY AS r (operation, decision, by, reason, at, n)
+  ON CONFLICT (scope, key, operation, token) DO NOTHING)
+SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
 ;
 
 -- import_events
-INSERT INTO "public"."idempotency_key_inbox" (consumer, event, received_at, expires_at)
-SELECT consumer, event, 'epoch'::timestamptz + received_at * interval '1 microsecond', 'epoch'::timestamptz + expires_at * interval '1 microsecond'
-FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) AS r (consumer, event, received_at, expires_at)
-ON CONFLICT (consumer, event) DO NOTHING
+WITH ins AS (
+  INSERT INTO "public"."idempotency_key_inbox" (consumer, event, received_at, expires_at)
+  SELECT consumer, event, 'epoch'::timestamptz + received_at * interval '1 microsecond', 'epoch'::timestamptz + expires_at * interval '1 microsecond'
+  FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) AS r (consumer, event, received_at, expires_at)
+  ON CONFLICT (consumer, event) DO NOTHING)
+SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
 ;
 
 -- import_messages
-INSERT INTO "public"."idempotency_key_outbox" (id, seq, operation, topic, order_key, content_type, headers, payload, token, tries, error, created_at, due_at, published_at, expires_at, dead_at)
-SELECT id, seq, operation, topic, order_key, content_type, headers, payload, token, tries, error,
-  'epoch'::timestamptz + created_at * interval '1 microsecond',
+WITH ins AS (
+  INSERT INTO "public"."idempotency_key_outbox" (id, seq, operation, topic, order_key, content_type, headers, payload, token, tries, error, created_at, due_at, published_at, expires_at, dead_at)
+  SELECT id, seq, operation, topic, order_key, content_type, headers, payload, token, tries, error,
+    'epoch'::timestamptz + created_at * interval '1 microsecond',
   'epoch'::timestamptz + due_at * interval '1 microsecond',
   'epoch'::timestamptz + published_at * interval '1 microsecond',
   'epoch'::timestamptz + expires_at * interval '1 microsecond',
   'epoch'::timestamptz + dead_at * interval '1 microsecond'
-FROM unnest($1::uuid[], $2::bigint[], $3::uuid[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::bytea[], $9::uuid[],
-  $10::int[], $11::text[], $12::bigint[], $13::bigint[], $14::bigint[], $15::bigint[], $16::bigint[])
-  AS r (id, seq, operation, topic, order_key, content_type, headers, payload, token, tries, error, created_at, due_at, published_at, expires_at, dead_at)
-ON CONFLICT (id) DO NOTHING
+  FROM unnest($1::uuid[], $2::bigint[], $3::uuid[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::bytea[], $9::uuid[],
+    $10::int[], $11::text[], $12::bigint[], $13::bigint[], $14::bigint[], $15::bigint[], $16::bigint[])
+    AS r (id, seq, operation, topic, order_key, content_type, headers, payload, token, tries, error, created_at, due_at, published_at, expires_at, dead_at)
+  ON CONFLICT (id) DO NOTHING)
+SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
 ;
 
 -- import_records
@@ -1326,7 +1341,7 @@ parts AS (
   SELECT scope, key, operation, checkpoint, true, part, 'epoch'::timestamptz + expires_at * interval '1 microsecond'
   FROM r WHERE part IS NOT NULL AND operation = ANY (ARRAY(SELECT operation FROM ins))
   ON CONFLICT (scope, key, operation, checkpoint) DO NOTHING)
-SELECT count(*) AS added FROM ins
+SELECT count(*) AS added, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM ins
 ;
 
 -- inbox_once
@@ -1551,7 +1566,7 @@ u AS (
   UPDATE "public"."idempotency_key_outbox" m
   SET published_at = NULL, expires_at = NULL, dead_at = NULL, tries = 0, error = NULL, due_at = t.now
   FROM t WHERE m.id = ANY ($1::uuid[]) AND m.token IS NULL)
-SELECT count(*) AS messages FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[])
+SELECT count(*) AS messages, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[])
 ;
 
 -- outbox_backlog
@@ -1699,7 +1714,7 @@ SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (SELECT unnest(
 
 -- outbox_delete
 WITH d AS (DELETE FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[]) AND published_at IS NULL RETURNING 1)
-SELECT count(*) AS messages FROM d
+SELECT count(*) AS messages, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM d
 ;
 
 -- outbox_depth
@@ -1714,7 +1729,7 @@ FROM (
 
 -- outbox_discard
 WITH d AS (DELETE FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[]) AND dead_at IS NOT NULL RETURNING 1)
-SELECT count(*) AS messages FROM d
+SELECT count(*) AS messages, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM d
 ;
 
 -- outbox_fail
@@ -1766,7 +1781,7 @@ WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 u AS (
   UPDATE "public"."idempotency_key_outbox" m SET dead_at = NULL, tries = 0, error = NULL, due_at = t.now
   FROM t WHERE m.id = ANY ($1::uuid[]) AND m.dead_at IS NOT NULL RETURNING 1)
-SELECT count(*) AS messages FROM u
+SELECT count(*) AS messages, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM u
 ;
 
 -- outbox_sweep
@@ -1804,7 +1819,7 @@ SELECT coalesce(bool_and(has_table_privilege(to_regclass($1), r)), false) AS all
 ;
 
 -- reissue
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
 j AS MATERIALIZED (
@@ -1819,7 +1834,7 @@ SELECT operation, token, fingerprint, checkpoint, recovery_point, recovery_data 
 
 -- release
 WITH t AS MATERIALIZED (
-  SELECT set_config('lock_timeout', $5, true) AS lock_timeout, now, now + $6 * interval '1 microsecond' AS kept_until
+  SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END, now, now + $6 * interval '1 microsecond' AS kept_until
   FROM clock_timestamp() AS now),
 u AS (
   UPDATE "public"."idempotency_key" k
@@ -1851,7 +1866,7 @@ SELECT 'written' AS verdict FROM u
 ;
 
 -- resolve
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3
     AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
@@ -1888,7 +1903,7 @@ SELECT verdict FROM j
 ;
 
 -- resolve_parts
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3
     AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
@@ -2145,7 +2160,7 @@ SELECT count(*) AS swept FROM d
 ;
 
 -- take
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
 c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
@@ -2179,7 +2194,7 @@ WHERE is_wanted OR is_last ORDER BY w.due_at, w.seq, w.id LIMIT (SELECT $6::bigi
 ;
 
 -- wipe
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $7, true) AS lock_timeout),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $7, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
 l AS MATERIALIZED (
   SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
 c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),

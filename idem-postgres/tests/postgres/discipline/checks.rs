@@ -1,5 +1,7 @@
 //! Tables that would forget keys.
 
+use std::{fs, sync::Arc};
+
 use idem_core::error::StoreErrorKind;
 use idem_postgres::{PostgresStore, Warning};
 use idem_test_support::{Postgres, postgres};
@@ -12,14 +14,49 @@ async fn warns(store: &PostgresStore, warning: Warning) -> bool {
 }
 
 #[tokio::test]
-async fn an_unlogged_table_gets_a_warning() {
+async fn no_store_starts_on_an_unlogged_table() {
     let rig = shop(postgres()).await;
     let store = PostgresStore::with(pool(&rig.database, 2), settings(30_000)).await.unwrap();
     for suffix in ["", "_inbox", "_outbox", "_part"] {
-        for (how, is_warned) in [("UNLOGGED", true), ("LOGGED", false)] {
-            rig.sql(format!("ALTER TABLE idempotency_key{suffix} SET {how}")).await;
-            assert_eq!(warns(&store, Warning::UnloggedTable).await, is_warned, "{suffix} {how}");
+        rig.sql(format!("ALTER TABLE idempotency_key{suffix} SET UNLOGGED")).await;
+        let remedy = format!("ALTER TABLE public.idempotency_key{suffix} SET LOGGED");
+        for error in [store.migrate().await.unwrap_err(), store.check().await.unwrap_err()] {
+            assert!(error.to_string().contains(&remedy), "{error}");
         }
+        rig.sql(remedy).await;
+        store.migrate().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn migrate_logs_the_warnings_and_a_server_without_fsync() {
+    let server = Postgres::builder().setting("fsync", "off").setting("full_page_writes", "off").start().await;
+    let rig = shop(&server).await;
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap())).finish();
+    let _default = tracing::subscriber::set_default(subscriber);
+    rig.store.migrate().await.unwrap();
+    let log = fs::read_to_string(log.path()).unwrap();
+    assert!(log.contains("fsync is off") && log.contains("turn full_page_writes on"), "{log}");
+    assert!(rig.store.check().await.unwrap_err().to_string().contains("fsync is off"));
+}
+
+#[tokio::test]
+async fn nobody_is_told_to_drop_tables_whose_rows_are_only_hidden() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql("CREATE ROLE service; GRANT ALL ON SCHEMA public TO service").await;
+    for suffix in ["", "_late", "_part", "_decision", "_inbox", "_outbox", "_migration"] {
+        let table = format!("ALTER TABLE idempotency_key{suffix}");
+        rig.sql(format!("{table} OWNER TO service, ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY"))
+            .await;
+    }
+    let options = rig.database.options().options([("role", "service")]);
+    let store = PostgresStore::with(pool_to(options, 2), settings(30_000)).await.unwrap();
+    let (migrated, printed, checked) = (store.migrate().await, store.migration().await, store.check().await);
+    for error in [migrated.unwrap_err(), printed.unwrap_err(), checked.unwrap_err()] {
+        let text = error.to_string();
+        assert!(text.contains("row level security hides") && !text.contains("drop"), "{text}");
     }
 }
 
@@ -64,13 +101,13 @@ async fn a_role_that_may_not_read_the_subscriptions_passes_the_check() {
     let rig = shop(&server).await;
     rig.sql(
         "CREATE ROLE service; GRANT ALL ON ALL TABLES IN SCHEMA public TO service;
-         REVOKE SELECT ON pg_subscription_rel FROM PUBLIC; ALTER TABLE idempotency_key_inbox SET UNLOGGED",
+         REVOKE SELECT ON pg_subscription_rel FROM PUBLIC; REVOKE DELETE ON idempotency_key_part FROM service",
     )
     .await;
     let options = rig.database.options().options([("role", "service")]);
     let store = PostgresStore::with(pool_to(options, 2), settings(30_000)).await.unwrap();
     assert!(!warns(&store, Warning::Subscribed).await);
-    assert!(warns(&store, Warning::UnloggedTable).await);
+    assert!(warns(&store, Warning::PartsDenied).await);
 }
 
 #[tokio::test]

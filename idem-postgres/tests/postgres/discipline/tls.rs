@@ -2,8 +2,7 @@
 //!
 //! Whether sqlx has TLS depends on the features of the build. With `sslmode=allow` it uses none in any build.
 
-use std::{fs, sync::Arc};
-
+//! `check` warns of connections in clear text.use idem_postgres::PostgresStore;
 use idem_postgres::PostgresStore;
 use idem_test_support::{Pooler, Postgres};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
@@ -28,27 +27,23 @@ fn client_address_is(expression: &str) -> String {
     )
 }
 
-async fn warns(options: PgConnectOptions) -> bool {
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap())).finish();
-    let _default = tracing::subscriber::set_default(subscriber);
-    let is_warned = || fs::read_to_string(log.path()).unwrap().contains("not encrypted");
-
+async fn refuses(options: PgConnectOptions) -> bool {
     let store = PostgresStore::with(pool_to(options, 3), settings(30_000)).await.unwrap();
-    store.migrate().await.unwrap();
-    assert!(!is_warned(), "only `check` asks");
-    store.check().await.unwrap();
-    is_warned()
+    let Err(refusal) = store.migrate().await else { return false };
+    for text in [refusal.to_string(), store.check().await.unwrap_err().to_string()] {
+        assert!(text.contains("not encrypted") && text.contains("sslmode=disable"), "{text}");
+    }
+    true
 }
 
 #[tokio::test]
-async fn check_warns_only_of_clear_text_that_leaves_the_machine_unasked() {
+async fn a_start_is_refused_only_for_clear_text_that_leaves_the_machine_unasked() {
     let server = Postgres::builder().start().await;
     let rig = shop(&server).await;
     let plain = rig.database.options().host(HOST).ssl_mode(PgSslMode::Allow);
     rig.sql(format!("ALTER DATABASE {} SET search_path = public, pg_catalog", rig.database.name())).await;
     rig.sql(client_address_is("'192.0.2.7'::inet")).await;
-    assert!(!warns(plain.clone()).await, "the server offers no TLS");
+    assert!(!refuses(plain.clone()).await, "the server offers no TLS");
 
     for statement in TURN_ON_TLS {
         rig.sql(statement).await;
@@ -62,20 +57,20 @@ async fn check_warns_only_of_clear_text_that_leaves_the_machine_unasked() {
         }
     })
     .await;
-    assert!(warns(plain.clone()).await);
+    assert!(refuses(plain.clone()).await);
 
     let default = plain.clone().ssl_mode(PgSslMode::Prefer);
     let is_encrypted = ask(&default, "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").await;
-    assert_eq!(warns(default).await, !is_encrypted);
-    assert!(!warns(plain.clone().ssl_mode(PgSslMode::Disable)).await);
+    assert_eq!(refuses(default).await, !is_encrypted);
+    assert!(!refuses(plain.clone().ssl_mode(PgSslMode::Disable)).await);
     for host in ["127.0.0.1", "localhost"] {
-        assert!(!warns(plain.clone().host(host)).await, "a proxy on {host}");
+        assert!(!refuses(plain.clone().host(host)).await, "a proxy on {host}");
     }
     let pooler = Pooler::to(&rig.database).await;
-    assert!(!warns(pooler.options().host(HOST).ssl_mode(PgSslMode::Allow)).await, "a pooler");
+    assert!(!refuses(pooler.options().host(HOST).ssl_mode(PgSslMode::Allow)).await, "a pooler");
 
     for address in ["pg_catalog.inet_client_addr()", "'::1'::inet", "NULL::inet", "(1 / 0)::text::inet"] {
         rig.sql(client_address_is(address)).await;
-        assert!(!warns(plain.clone()).await, "{address}");
+        assert!(!refuses(plain.clone()).await, "{address}");
     }
 }

@@ -56,7 +56,11 @@ async fn a_sweep_deletes_only_ended_rows_of_any_age() {
     assert_eq!(rig.count(unpublished).await, 2, "unpublished messages are never swept");
     assert_eq!(rig.count("SELECT count(*) FROM idempotency_key WHERE status = 'in_progress'").await, 3);
     let stuck = rig.store.stuck(10).await.unwrap();
-    assert_eq!((stuck.len(), stuck.iter().filter(|it| it.in_doubt).count()), (3, 3), "the two bare claims have ended");
+    assert_eq!(
+        (stuck.len(), stuck.iter().filter(|it| it.in_doubt).count()),
+        (3, 3),
+        "the two bare claims have ended"
+    );
     assert_eq!(rig.count(MARKERS).await, 1);
     assert_eq!(rig.deliver("paid-1").await.ok(), Some(false), "the remaining marker is the current one");
     assert_eq!(rig.effects("paid-1").await, 1, "a sweep must not touch business rows");

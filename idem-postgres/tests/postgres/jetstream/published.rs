@@ -117,3 +117,23 @@ async fn a_refusal_that_would_come_again_is_final() {
     }
     assert_eq!(rig.kept().await, 1);
 }
+
+/// A cluster of NATS 2.10 gives this reply to the repeat of a message that a full stream has refused.
+#[tokio::test]
+async fn a_duplicate_without_a_sequence_is_not_published() {
+    let client = async_nats::connect(nats().url()).await.unwrap();
+    let subject = format!("full{}", uuid::Uuid::new_v4().simple());
+    let mut requests = client.subscribe(subject.clone()).await.unwrap();
+    let publisher = JetStream::new(async_nats::jetstream::new(client.clone()));
+    let message = outgoing(&subject, "text/plain", b"paid".to_vec(), &[]);
+    for (sequence, is_published) in [(0, false), (7, true)] {
+        let acknowledge = async {
+            let request = futures_util::StreamExt::next(&mut requests).await.unwrap();
+            let reply = format!(r#"{{"stream":"s","seq":{sequence},"duplicate":true}}"#);
+            client.publish(request.reply.unwrap(), reply.into()).await.unwrap();
+        };
+        let (published, ()) = tokio::join!(publisher.publish(&message), acknowledge);
+        assert_eq!(published.is_ok(), is_published, "{published:?}");
+        assert!(published.err().is_none_or(|error| !error.is::<Invalid>()), "it is tried again");
+    }
+}

@@ -40,8 +40,8 @@ async fn frees_the_lock<F>(
         let shop = Shop::new().await;
         assert_eq!(shop.request("endless", move |store, op| work(store, op, sql)).await, expected, "{sql}");
         if expected.is_ok() {
-assert_eq!(shop.order("endless").await, expected, "the refusal is final");
-}
+            assert_eq!(shop.order("endless").await, expected, "the refusal is final");
+        }
         let next = shop.request("next", async |store, op| {
             let mut tx = store.begin(op).await?;
             sqlx::query(LONG_ORDER).execute(&mut *tx).await?;

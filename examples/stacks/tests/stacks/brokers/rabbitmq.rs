@@ -65,12 +65,13 @@ async fn rabbitmq_keeps_what_is_not_done_as_a_dead_letter() {
         let (options, payload) = (Default::default(), payload.as_bytes());
         channel.basic_publish("shop".into(), "ordered".into(), options, payload, properties).await.unwrap();
     }
-    let mut aside = Vec::new();
+    // The relay and the broker's dead-lettering both deliver at least once, and the second promises no order.
+    let mut aside = std::collections::BTreeMap::new();
     let collect = async {
         shop.reach("parcels WHERE number = 7", 1).await;
         while aside.len() < 4 {
             match channel.basic_get("aside".into(), BasicGetOptions { no_ack: true }).await.unwrap() {
-                Some(message) => aside.push(message.delivery),
+                Some(it) => drop(aside.insert(String::from_utf8_lossy(&it.delivery.data).into_owned(), it.delivery)),
                 None => sleep(Duration::from_millis(20)).await,
             }
         }
@@ -80,9 +81,8 @@ async fn rabbitmq_keeps_what_is_not_done_as_a_dead_letter() {
         ended = timeout(HANGS_AFTER, collect) => ended.unwrap(),
     }
     assert_eq!(shop.parcels().await, [0, 2, 5, 7]);
-    let payloads: Vec<_> = aside.iter().map(|it| String::from_utf8_lossy(&it.data)).collect();
-    assert_eq!(payloads, ["1", "3", "four", "6"]);
-    let properties = &aside[0].properties;
+    assert_eq!(Vec::from_iter(aside.keys()), ["1", "3", "6", "four"]);
+    let properties = &aside["1"].properties;
     assert_eq!(properties.message_id().as_ref().unwrap().as_str(), cancelled);
     for (name, value) in [(rabbitmq::ORDER_KEY, "key"), ("note", "ä")] {
         assert_eq!(properties.headers().as_ref().unwrap().inner()[name], AMQPValue::LongString(value.into()));

@@ -23,7 +23,7 @@ pub(super) use on_either;
 /// Its jobs fail with their input as the error, until it is mended. The input `call` first makes a call that times out.
 pub(super) struct Shop {
     pub(super) store: Store,
-    is_mended: Arc<AtomicBool>,
+    pub(super) is_mended: Arc<AtomicBool>,
     done: Arc<Mutex<Vec<String>>>,
 }
 
@@ -116,8 +116,8 @@ impl Shop {
         let mut shop = Self::of(incident).await;
         let keyring = Keyring::new(&[0x77; 32]).expect("a key");
         shop.store = match shop.store {
-            Store::Sqlite(store) => Store::Sqlite(store.encrypted(keyring)),
-            Store::Postgres(store) => Store::Postgres(store.encrypted(keyring)),
+            Store::Sqlite(store) => Store::Sqlite(store.__with_keyring(keyring)),
+            Store::Postgres(store) => Store::Postgres(store.__with_keyring(keyring)),
         };
         let file = incident.folder.path().join("keyring");
         fs::write(&file, "77".repeat(32)).expect("written");

@@ -10,7 +10,7 @@ use std::{
 use idem_core::{
     BoxError,
     error::{StoreError, StoreErrorKind},
-    store::__private::warn_of_mounted_file,
+    store::__private::check_mount,
 };
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
@@ -22,6 +22,7 @@ use crate::journal::sql::{
 
 pub(super) fn open(path: &Path) -> Result<Connection, StoreError> {
     let refused = |kind, reason: String| StoreError::new(kind, "open").because(reason);
+    check_mount(path).map_err(|reason| refused(StoreErrorKind::Invalid, reason))?;
     match open_existing(path) {
         Ok(Some(mut connection)) => {
             convert(&mut connection)?;
@@ -30,7 +31,6 @@ pub(super) fn open(path: &Path) -> Result<Connection, StoreError> {
             if fs::metadata(path).is_ok_and(|file| std::os::unix::fs::MetadataExt::mode(&file) & 0o004 != 0) {
                 tracing::warn!(?path, "every user can read the journal's keys and requests: chmod 600");
             }
-            warn_of_mounted_file(path);
             Ok(connection)
         }
         Ok(None) => Err(refused(

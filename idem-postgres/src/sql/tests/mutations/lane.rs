@@ -21,7 +21,7 @@ use tokio::runtime::Runtime;
 
 use super::{
     super::{
-        impossible, late, locks, marks, overtaken,
+        durable, impossible, late, locks, marks, overtaken,
         scripts::{Runner, Section, sections},
         sweeps,
     },
@@ -58,6 +58,9 @@ of_our_own! {
         a_claim_whose_insert_was_blocked_still_gets_the_stored_answer
         writes_behind_a_lock_are_not_done_and_reads_do_not_wait
         a_claim_sent_again_that_waited_behind_its_own_end_retries
+    }
+    durable {
+        each_write_of_a_record_waits_for_the_disk
     }
     marks {
         only_a_new_record_gets_the_mark_of_its_claim

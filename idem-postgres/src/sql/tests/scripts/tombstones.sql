@@ -6,7 +6,7 @@ EXECUTE it ('s', 'a');
 --> scope | key
 --> s     | a
 
-PREPARE it (text, text, bigint, text, smallint, bytea, bytea) AS cancel;
+PREPARE it (text, text, bigint, text, smallint, bytea, bytea) AS cancel | citus_cancel;
 EXECUTE it ('s', 'a', span(5), 'N', 410, 'H', 'B'); EXECUTE it ('s', 'a', span(9), 'other', 200, '', '');
 --> token
 --> 1

@@ -1,0 +1,104 @@
+//! A host grants every new table to the roles with which its generated API serves the public.
+
+use idem_core::error::StoreErrorKind;
+use idem_postgres::PostgresStore;
+use idem_test_support::Postgres;
+
+use super::{settings, shop};
+use crate::rig::{Rig, pool, pool_to};
+
+const ROLES: &str = "CREATE ROLE anon; CREATE ROLE authenticated; CREATE ROLE service LOGIN;
+    CREATE ROLE authenticator LOGIN NOINHERIT IN ROLE anon, authenticated";
+const EXPOSE: &str = "GRANT ALL ON ALL TABLES IN SCHEMA public TO anon, authenticated";
+
+async fn exposed(rig: &Rig) -> i64 {
+    rig.count(
+        "SELECT count(*) FROM pg_class, unnest('{anon,authenticated}'::text[]) AS role
+         WHERE relname LIKE '%key%' AND relkind = 'r' AND has_table_privilege(role, oid, 'SELECT, INSERT')",
+    )
+    .await
+}
+
+async fn service(rig: &Rig) -> PostgresStore {
+    let options = rig.database.options().options([("role", "service")]);
+    PostgresStore::with(pool_to(options, 2), settings(30_000)).await.unwrap()
+}
+
+#[tokio::test]
+async fn new_tables_do_not_keep_the_default_grants_of_an_api() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    let schema = r#"it's $idem$ \ "odd""#;
+    rig.sql(format!(
+        r#"{ROLES}; CREATE SCHEMA "{}"; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon, authenticated, service"#,
+        schema.replace('"', "\"\"")
+    ))
+    .await;
+    for (schema, table, is_by_hand) in [("public", "own_key", false), (schema, "printed_key", true)] {
+        let settings = settings(30_000).schema(schema).unwrap().table(table).unwrap();
+        let store = PostgresStore::with(pool(&rig.database, 2), settings).await.unwrap();
+        if is_by_hand {
+            rig.sql(store.migration().await.unwrap()).await;
+        } else {
+            store.migrate().await.unwrap();
+        }
+        assert_eq!(exposed(&rig).await, 0, "{table}");
+    }
+    assert_eq!(rig.count("SELECT has_table_privilege('service', 'own_key', 'UPDATE')::int::bigint").await, 1);
+}
+
+#[tokio::test]
+async fn only_the_owner_can_start_on_exposed_tables_and_then_everybody() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(format!("{ROLES}; {EXPOSE}, service")).await;
+    let service = service(&rig).await;
+    for refusal in [service.migrate().await.unwrap_err(), service.check().await.unwrap_err()] {
+        assert_eq!(refusal.kind(), StoreErrorKind::Invalid);
+        assert!(
+            refusal.to_string().contains("REVOKE ALL ON public.idempotency_key_outbox FROM anon"),
+            "{refusal}"
+        );
+    }
+    let owners = rig.others(4, 2).await;
+    for migrated in futures_util::future::join_all(owners.iter().map(PostgresStore::migrate)).await {
+        migrated.unwrap();
+    }
+    assert_eq!(exposed(&rig).await, 0);
+    service.migrate().await.unwrap();
+    assert_eq!(rig.count("SELECT has_table_privilege('anon', 'orders', 'SELECT')::int::bigint").await, 1);
+}
+
+#[tokio::test]
+async fn a_service_that_inherits_its_only_rights_from_such_a_role_keeps_them() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(format!("{ROLES}; {EXPOSE}; GRANT authenticated TO service")).await;
+    let refusal = rig.store.migrate().await.unwrap_err().to_string();
+    assert!(refusal.contains("REVOKE ALL ON") && refusal.contains("service"), "{refusal}");
+    assert_eq!(exposed(&rig).await, 14);
+
+    rig.sql("GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO service").await;
+    rig.store.migrate().await.unwrap();
+    assert_eq!(exposed(&rig).await, 0);
+}
+
+#[tokio::test]
+async fn a_role_that_is_shut_out_in_another_way_is_left_alone() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(format!("{ROLES}; {EXPOSE}; REVOKE ALL ON SCHEMA public FROM PUBLIC")).await;
+    rig.store.migrate().await.unwrap();
+    assert_eq!(exposed(&rig).await, 14);
+
+    rig.sql("GRANT USAGE ON SCHEMA public TO anon, authenticated").await;
+    for suffix in ["", "_late", "_part", "_decision", "_inbox", "_outbox", "_migration"] {
+        rig.sql(format!("ALTER TABLE idempotency_key{suffix} ENABLE ROW LEVEL SECURITY")).await;
+    }
+    rig.store.migrate().await.unwrap();
+    assert_eq!(exposed(&rig).await, 14);
+
+    rig.sql("CREATE POLICY all_rows ON idempotency_key TO anon USING (true)").await;
+    rig.store.migrate().await.unwrap();
+    assert_eq!(exposed(&rig).await, 13);
+}
