@@ -186,7 +186,9 @@ async fn change_the_types_of_a_job() -> Result<(), BoxError> {
         Err("planned by the test".into())
     });
     assert!(new.run("key-secret", serde_json::json!({ "member-secret": "value-secret" })).await.is_err());
-    let old = idem::Job::new(&engine, "renewal", async |mut op: Operation, _: Old| {
+    let old = idem::Job::new(&engine, "renewal", async |_, _: Old| Ok(()));
+    assert_eq!(Worker::new(&store).grace(Duration::ZERO).job(&old).pass().await?.settled, 0);
+    let old = idem::Job::new(&engine, "renewal", async |mut op: Operation, _: serde_json::Value| {
         Ok(Some(op.effect("charge", Effect::repeatable(), async |_| Ok(())).await?))
     });
     assert_eq!(Worker::new(&store).grace(Duration::ZERO).job(&old).pass().await?.settled, 1);

@@ -81,7 +81,8 @@ pub(crate) async fn migrate(
     no_transaction: bool,
     distribute: Option<Distribution>,
 ) -> Output {
-    let store = connect(database, Settings::new()).await?;
+    // `idem check` judges `fsync`, which would hide the warnings here.
+    let store = connect(database, Settings::new().durable_without_fsync()).await?;
     if print {
         let sql = match distribute {
             Some(by) => store.distribution_sql(by).await?,

@@ -174,7 +174,8 @@ impl Client {
     /// `account` is the stable id of the account whose credentials these are, and never a token. It has 1 to 255
     /// bytes, and is stored with each new intent. The client then neither lists nor touches the intents of another
     /// account, for which the same key would be a new payment. An intent without an account belongs to everybody.
-    /// For each account that signs in, call this on a clone of the client, and let `add` use only that account's token.
+    /// For each account that signs in, call this on a clone of the client, record through that clone, and let `add`
+    /// use only that account's token.
     ///
     /// An error ends the call with `Unsendable`. Its text is in that error and in the log. The intent stays in the journal.
     #[must_use]
@@ -285,6 +286,12 @@ impl Client {
             }
             let Some((name, sent)) = sending.next().await else { break };
             report(&name, sent);
+        }
+        if unfinished.of_others > 0 {
+            tracing::warn!(
+                intents = unfinished.of_others,
+                "intents without a response wait for a client of their own account"
+            );
         }
         if unfinished.left_out > 0 {
             tracing::warn!(

@@ -162,8 +162,16 @@ async fn old_answers_become_tombstones(harness: &impl Harness) {
         dropped.push(store.drop_answers(6 * LEASE, limit).await.expect("a pass"));
     }
     assert_eq!(dropped, [0, 2, ENDED - 2, 0]);
-    let expected = before.into_iter().map(|it| state::tombstone(&it).filter(|_| it.id != late).unwrap_or(it));
-    assert_eq!(scene.records().await, expected.collect::<Vec<_>>());
+    let after = scene.records().await;
+    assert_eq!(after.len(), before.len());
+    for (before, after) in before.into_iter().zip(after) {
+        // Only a key under which nothing was done gets the time of the drop, which the next claim tests.
+        assert_eq!(
+            after,
+            state::dropped(&before, after.expires_at).filter(|_| before.id != late).unwrap_or(before)
+        );
+    }
+    assert!(runs(&*store, &key("a", "not done")).await, "nobody has cancelled it");
     let done = key("a", "done");
     assert_eq!(store.cancel_key(&done, RETENTION).await.expect("an answer"), KeyStatus::Expired);
     refuses(&*store, &done, &StoredResponse::expired()).await;

@@ -4,7 +4,6 @@ pub(crate) mod body;
 pub(crate) mod buffer;
 pub(crate) mod headers;
 pub(crate) mod judge;
-pub(crate) mod not_kept;
 pub(crate) mod refusal;
 pub(crate) mod replay;
 #[cfg(any(feature = "actix", feature = "axum"))]

@@ -14,6 +14,7 @@ use idem_core::{encryption::Keyring, error::Invalid, store::MAX_SPAN};
 /// assert_eq!(error.field(), "table");
 /// ```
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
 pub struct Settings {
     /// The store finds a schema that is not set here.
     pub(crate) schema: Option<String>,
@@ -182,8 +183,8 @@ impl Settings {
         self
     }
 
-    /// For the command, which runs no handler and prints what `check` finds: `check` logs nothing, and `migrate`
-    /// does not end with it. Not a stable interface.
+    /// For the command, which prints what `check` finds, and for the harnesses: `check` logs nothing, and
+    /// `migrate` does not end with it. Not a stable interface.
     #[doc(hidden)]
     #[must_use]
     pub fn for_command(mut self) -> Self {

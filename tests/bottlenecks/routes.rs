@@ -28,7 +28,7 @@ async fn serves_the_other_route(has_patterns: bool) {
     let told = Arc::clone(&waits);
     let policy = Policy::default().settle_within(CALL_TIMEOUT * 5);
     let idem =
-        Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()).policy(policy).never_finished();
+        Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()).policy(policy).store_requests();
     let slow = async move |mut op: Operation| -> Result<Reply, Problem> {
         op.effect("charge", Effect::keyed(Duration::from_hours(6)), async |_| Ok(1)).await?;
         let never = async {

@@ -26,7 +26,7 @@ pub(crate) const REQUESTS: [(&str, Trouble); 6] = [
     ("sale-completed", Trouble::None),
     ("sale-counted", Trouble::Crash("count")),
     ("sale-reserved", Trouble::Crash("reserve")),
-    ("sale-sold-out", Trouble::Crash("recall")),
+    ("sale-sold-out", Trouble::Crash("refusal")),
     ("sale-in-charge", Trouble::Crash("charge")),
     ("sale-booked", Trouble::Crash("book")),
 ];
@@ -57,11 +57,11 @@ impl<S: Backend> DataLayer for Shop<S> {
 
     async fn store_refusal(&self, row: DoneRow) -> Result<(), BoxError> {
         S::insert_done(&mut *self.store.pool().acquire().await?, row).await?;
+        self.reach("refusal").await.unwrap();
         Ok(())
     }
 
     async fn recall(&self, id: &str) -> Result<Option<String>, BoxError> {
-        self.reach("recall").await.unwrap();
         Ok(self.store.read_done(id).await?)
     }
 }
@@ -88,7 +88,7 @@ pub(crate) async fn sell<S: Backend>(
 impl<S: Backend> Shop<S> {
     /// The item is back in stock for every later run, so only the stored refusal keeps it from being sold.
     async fn reserve(&self, id: WriteId, key: &str) -> Result<Written<i64>, DataError> {
-        if self.trouble == Trouble::Crash("recall") {
+        if self.trouble == Trouble::Crash("refusal") {
             return Err(DataError::Refused(Refusal::SoldOut { item: "Bücher".to_owned() }));
         }
         self.write(id, key, "reserve", 7).await

@@ -69,9 +69,16 @@ pub(crate) fn points(kind: Kind) -> Vec<Point> {
 
 /// The statements of an operation without failures, in order.
 pub(crate) fn statements(kind: Kind) -> Vec<&'static str> {
-    let step = ["begin the step", "fence the step", "draft", "checkpoint the step", "commit the step"];
+    let step = [
+        "begin the step",
+        "fence the step",
+        "draft",
+        "unguard the step",
+        "checkpoint the step",
+        "commit the step",
+    ];
     let effect: &[&str] = if kind == Kind::Repeatable { &["result"] } else { &["mark", "result"] };
-    let tx = ["begin", "fence", "order", "message", "answer", "commit"];
+    let tx = ["begin", "fence", "order", "message", "unguard", "answer", "commit"];
     [&["claim"], &step[..], effect, &tx[..]].concat()
 }
 

@@ -188,7 +188,7 @@ async fn each_deploy_of_turning_it_on_and_rotating_reads_what_its_neighbours_wri
     let mut expected = vec![(None, [5, 0, 9]), (Some(key_id(1)), [5, 1, 8]), (Some(key_id(2)), [2, 0, 3])];
     expected.sort();
     assert_eq!(used(&plain).await, expected);
-    plain.elapse(Duration::from_hours(100)).await;
+    plain.elapse(2 * Policy::RETENTION).await;
     plain.execute("DELETE FROM idempotency_key_outbox").await;
     plain.sweep(1000).await.unwrap();
     assert_eq!(used(&plain).await, [(Some(key_id(1)), [1, 1, 0])], "a doubt never expires");

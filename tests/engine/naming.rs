@@ -104,3 +104,15 @@ async fn a_list_of_effects_is_read_only_up_to_its_limit() {
     });
     assert!(executed(&ran.await, "too many"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_list_above_the_default_limit_is_whole_under_a_higher_one() {
+    let (rig, count) = (Rig::new(), idem::Policy::MAX_EFFECTS + 5);
+    let way = resumable().with(idem::Policy::default().max_effects(count));
+    let ran = rig.run(way, async move |mut op: Operation| {
+        let list = (0..count).map(|number| (number.to_string(), ()));
+        assert_eq!(op.effects(list, Effect::repeatable(), 256, async |(), _| Ok(1)).await?.len(), count);
+        Ok(op.complete(answer(201, "paid")).await?)
+    });
+    assert!(executed(&ran.await, "paid"));
+}

@@ -20,11 +20,13 @@ pub struct Intents {
     last: String,
     /// The number of intents without a response that belong to the other list.
     pub(super) left_out: usize,
+    /// The number of those that belong to other accounts.
+    pub(super) of_others: usize,
 }
 
 impl Intents {
     pub(super) fn new(core: Arc<Core>, too_old: bool) -> Self {
-        Self { core, too_old, names: VecDeque::new(), last: String::new(), left_out: 0 }
+        Self { core, too_old, names: VecDeque::new(), last: String::new(), left_out: 0, of_others: 0 }
     }
 
     /// The name of the intent that [`next`](Self::next) returned or could not read last.
@@ -48,10 +50,11 @@ impl Intents {
                 self.last = self.names.pop_front().unwrap_or_default();
             }
             let found = found?.map(|entry| self.core.with_rules(entry));
-            let Some(entry) = found.filter(|entry| entry.progress.answer.is_none() && self.core.owns(entry))
-            else {
+            let Some(entry) = found.filter(|entry| entry.progress.answer.is_none()) else { continue };
+            if !self.core.owns(&entry) {
+                self.of_others += 1;
                 continue;
-            };
+            }
             if entry.is_too_old(self.core.journal.now()) == self.too_old {
                 let doubt = self.too_old.then_some(Doubt::TooOld);
                 return Ok(Some(Intent { doubt, ..Intent::of(entry) }));

@@ -238,8 +238,8 @@ impl Scratch {
             })
         });
         let pool = pool.connect_lazy_with(options);
-        // A harness takes no settings, so it must start wherever a service can.
-        let settings = Settings::new().schema("idem_store")?.accept_read_committed();
+        // A server for tests need not pass `check`.
+        let settings = Settings::new().schema("idem_store")?.for_command();
         Ok(PostgresStore::with(pool, self.keyring.iter().cloned().fold(settings, Settings::keyring)).await?)
     }
 }

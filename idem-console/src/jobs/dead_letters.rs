@@ -223,10 +223,8 @@ impl Desk {
             return Ok(old);
         }
         let (_, now) = self.store.place().await?;
-        let lines = match self
-            .lines_with_records(&Vec::from_iter(old.iter().map(|id| id.uuid())), now, false)
-            .await
-        {
+        let uuids: Vec<_> = old.iter().map(|id| id.uuid()).collect();
+        let lines = match self.lines_with_records(&uuids, now, false).await {
             Err(Refused::Store(error)) if is_unsupported(&error) => Vec::new(),
             lines => lines?,
         };

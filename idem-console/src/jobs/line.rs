@@ -24,6 +24,7 @@ use crate::{
 #[derive(Serialize)]
 #[expect(missing_docs, reason = "the fields of `idem jobs --json`")]
 #[expect(missing_debug_implementations, reason = "keys and inputs must not reach a log")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct JobLine {
     /// The id of its message.
     pub id: String,

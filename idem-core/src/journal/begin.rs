@@ -38,6 +38,13 @@ pub(crate) struct Limits {
     pub(crate) bytes: usize,
 }
 
+impl Limits {
+    pub(crate) fn exceeded_by(self, effects: usize) -> Invalid {
+        Invalid::new("effects", format!("at most {} in an operation (`Policy::max_effects`)", self.effects))
+            .seen(effects)
+    }
+}
+
 pub(crate) fn name_used(name: &str) -> Error {
     Error::new(ErrorKind::Invalid, USED).in_effect(name)
 }
@@ -110,8 +117,7 @@ impl Journal {
         self.check_used()?;
         let effects = self.len() + labels.len();
         if effects > limits.effects {
-            let allowed = format!("at most {} in an operation (`Policy::max_effects`)", limits.effects);
-            return Err(Invalid::new("effects", allowed).seen(effects).into());
+            return Err(limits.exceeded_by(effects).into());
         }
         for &Label { name, .. } in labels {
             let allowed = !name.is_empty() && name.len() <= RecoveryPoint::MAX_NAME && !name.contains('\0');

@@ -109,6 +109,7 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// | the job has ended, now or earlier, or its key is cancelled | marks the message as done, as if it had published it. |
 /// | the job fails or is in doubt, or another run has its key | tries again after about 1 s, 2 s, 4 s and so on, up to 15 minutes. Each pause is up to half longer at random, so jobs that fail together are not retried together. |
 /// | the input does not decode | counts a try, since a newer process may be able to read it. |
+/// | the input has a member that the job's type lacks | reports a failure, but counts no try, and leaves the job to a process that reads it. |
 /// | the job is stopped, as by `idem stop` | counts a try, and does not run the job. |
 /// | the process is killed during the job | keeps trying, and logs "another run has the key" until the job's lease has expired. These tries count. Then the relay or the worker resumes the job. The relay resumes such jobs one at a time, and stops one that keeps killing its process, by the limits in the guide `idem::guide::abandoned`. |
 /// | the job waits for its turn among such jobs | waits for up to 5 s, and at most half of [`within`](Self::within). If the turn does not come, it reports a failure but counts no try. It tries again after the job's usual pause, and at least 8 s. |

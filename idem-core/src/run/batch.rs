@@ -41,6 +41,10 @@ impl Run {
         if !(1..=MAX_CONCURRENCY).contains(&concurrency) {
             return Err(Invalid::new("concurrency", "1 to 256").seen(concurrency).into());
         }
+        // Such a list may have been cut, so it is refused even if the journal has all its names.
+        if names.len() > self.policy.max_effects {
+            return Err(self.limits().exceeded_by(names.len()).into());
+        }
         effect.check(&self.policy)?;
         let labels: Vec<Label<'_>> = names.iter().map(EffectName::label).collect::<Result<_, _>>()?;
         let _call_permit = self.call_permit().await?;

@@ -114,6 +114,20 @@ async fn a_layer_covers_each_unsafe_method_that_has_a_key() {
 }
 
 #[tokio::test]
+async fn a_layer_finds_the_key_of_a_put_in_its_body() {
+    let bench = Bench::new();
+    let (own, idem) = (bench.clone(), bench.idem().required().key_in_body("idempotency_key"));
+    let app = Router::new().fallback(async move || own.run().to_string()).layer(idem.layer());
+    for (body, runs) in [(r#"{"idempotency_key":"k"}"#, 1), ("{}", 3)] {
+        for _ in 0..2 {
+            let put = http::Request::put("/refund").header("content-type", "application/json");
+            assert_eq!(send(&app, put.body(body.into()).expect("a request")).await.status, 200);
+        }
+        assert_eq!(bench.runs(), runs, "{body}");
+    }
+}
+
+#[tokio::test]
 async fn a_cancel_route_inside_the_layer_fails_and_uses_up_no_key() {
     let bench = Bench::new();
     let idem = bench.idem();

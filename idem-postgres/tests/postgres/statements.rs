@@ -220,12 +220,14 @@ async fn every_statement_says_its_types_to_any_server() {
 async fn a_migration_leaves_no_named_statement_to_the_next_user_of_its_connection() {
     let watched = LoggingServer::new().await;
     let settings = Settings::new().schema("public").and_then(|it| it.table("other_key")).unwrap();
-    let store = PostgresStore::with(watched.rig.direct.clone(), settings).await.unwrap();
+    let store = PostgresStore::with(watched.rig.direct.clone(), settings.for_command()).await.unwrap();
     for migrates in [true, false] {
         let before = watched.log().await.len();
         store.migrate().await.expect("it is migrated");
         let log = watched.log().await;
-        let run: Vec<_> = log.iter().skip(before).filter(|entry| !entry.contains("'mark ")).collect();
+        // The grants are read on one of the store's own connections, which know whether they may use names.
+        let is_of_migration = |entry: &&String| !entry.contains("'mark ") && !entry.contains("AS list");
+        let run: Vec<_> = log.iter().skip(before).filter(is_of_migration).collect();
         assert!(!run.is_empty() && run.iter().all(|entry| entry.starts_with("<unnamed>: ")), "{run:?}");
         assert_eq!(
             run.iter().any(|entry| entry.contains("lock")),

@@ -111,7 +111,7 @@ async fn the_table_of_these_tests_refuses_impossible_rows() {
         "request_data = ''",
         "request_route = '', request_data = ''",
         "request_route = repeat('r', 256), request_data = ''",
-        "request_route = 'charges', request_data = convert_to(repeat('d', 262145), 'UTF8')",
+        "request_route = 'charges', request_data = convert_to(repeat('d', 1572865), 'UTF8')",
         "status = 'completed', ended_at = now(), response_code = 200, response_headers = '', response_body = '',
             request_route = 'charges', request_data = ''",
         "lease_until = 'infinity'",

@@ -64,7 +64,7 @@ const MAX_REPEATS: usize = 3;
 /// # Differences from Postgres
 ///
 /// * `last_insert_rowid()` names only rows of the same write set, and fails with `RolledBack` before its first
-///   row. After an insert that was ignored or became an update, it names the row before. `changes()` needs a
+///   row. In a text that asks `changes()`, or has a statement before it, it is the lowest integer instead. After an insert that was ignored or became an update, it names the row before. `changes()` needs a
 ///   statement before it.
 /// * A statement has no time limit. A slow one holds the write lock, and also delays the replays that are in
 ///   its transaction. If it fails, those replays wait for the lock once more.

@@ -27,6 +27,7 @@ pub(crate) struct Writes {
 }
 
 /// A statement of the application.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts about its text")]
 pub(crate) struct Statement {
     /// Its position in the write set, counted from 1.
     number: usize,
@@ -36,6 +37,8 @@ pub(crate) struct Statement {
     is_sharable: bool,
     needs_one_row: bool,
     reads_row_id: bool,
+    /// It reads the row id in its first statement, and does not ask `changes()` whether there is a row.
+    needs_row_id: bool,
 }
 
 impl Writes {
@@ -91,14 +94,25 @@ impl Statement {
             ));
         }
         let is_sharable = is_one_statement(sql.as_str(), &SHARABLE);
-        let reads_row_id = sql.as_str().to_ascii_lowercase().contains("last_insert_rowid");
-        Ok(Self { number, sql, arguments, is_persistent, is_sharable, needs_one_row, reads_row_id })
+        let text = sql.as_str().to_ascii_lowercase();
+        let before = text.split_once("last_insert_rowid").map(|(before, _)| before);
+        let needs_row_id = before.is_some_and(|before| !before.contains(';')) && !text.contains("changes()");
+        let reads_row_id = before.is_some();
+        Ok(Self {
+            number,
+            sql,
+            arguments,
+            is_persistent,
+            is_sharable,
+            needs_one_row,
+            reads_row_id,
+            needs_row_id,
+        })
     }
 
     async fn run(&self, write: &mut Write) -> Result<(), StoreError> {
         let failed = |why: &str| refusal(StoreErrorKind::Unavailable, self.number, why);
-        // A text of several statements may insert the row itself.
-        if self.reads_row_id && self.is_sharable {
+        if self.needs_row_id {
             let read = sqlx::query_scalar::<_, i64>("SELECT last_insert_rowid()").fetch_one(&mut **write);
             if read.await.map_err(|error| failed("failed").with_source(error))? == NO_ROW {
                 return Err(failed("reads last_insert_rowid(), but no row was inserted before it"));

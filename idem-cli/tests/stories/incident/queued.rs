@@ -170,7 +170,7 @@ async fn a_cancelled_job_never_runs_and_one_that_has_begun_stays(incident: Incid
         .tells(&["jobs", "cancel", &shop.name("payout", "refused"), "--yes"], 0, &["1 job cancelled"])
         .await;
     let of_state = |state| ["jobs", "cancel", "--name", "payout", "--yes", "--state", state];
-    incident.tells(&["jobs", "cancel", "--name", "payout", "--yes"], 3, &["--state"]).await;
+    incident.tells(&["jobs", "cancel", "--name", "payout", "--yes"], 5, &["--state"]).await;
     incident.tells(&of_state("failing"), 5, &["0 jobs cancelled", "idem answer"]).await;
     incident.tells(&of_state("scheduled"), 0, &["1 job cancelled", &shop.name("payout", "delayed")]).await;
     assert_eq!(incident.jobs(&["--reveal"], "key").await, ["begun"]);
@@ -222,7 +222,7 @@ async fn a_failing_job_is_retried_and_an_old_dead_one_gets_a_warning(incident: I
     shop.is_mended.store(false, Ordering::Relaxed);
     shop.pass(&["payout"], 1).await;
     incident.tells(&["outbox", "retry", "--yes"], 0, &["1 message will be sent again", "was skipped"]).await;
-    incident.tells(&["jobs", "retry", "--name", "payout", "--yes"], 3, &["was skipped", "by its id"]).await;
+    incident.tells(&["jobs", "retry", "--name", "payout", "--yes"], 5, &["was skipped", "by its id"]).await;
     assert_eq!(incident.jobs(&["--state", "dead"], "tries").await, [1]);
     incident.tells(&["jobs", "retry", "dead", "--yes"], 0, &["1 job will be tried again"]).await;
 }

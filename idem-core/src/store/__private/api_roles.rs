@@ -1,42 +1,55 @@
 //! The roles with which a generated API serves the public, for the store and the client's journal on Postgres.
 //!
 //! Some hosts grant every new table to these roles. Their users could then read all responses, delete keys and
-//! queue jobs. Grants to other roles stay, since that is how a service gets its own privileges.
+//! queue jobs. Grants that they do not inherit stay, since that is how a service gets its own privileges.
 //!
 //! Each expression is an array of texts. `$1` is a schema, and `$2` has names of tables with spaces between them.
 
 /// The names of such roles at Supabase, at Neon, and in the tutorial of `PostgREST`, as an SQL list.
 pub const NAMES: &str = "'anon', 'authenticated', 'anonymous', 'web_anon'";
 
+/// The roles `api` among those that exist.
+fn roles() -> String {
+    format!(
+        "(SELECT to_regrole(it)::oid AS id FROM unnest(ARRAY[{NAMES}]) it WHERE to_regrole(it) IS NOT NULL) api"
+    )
+}
+
+/// The condition that `role` has what is granted to `grantee`, which is 0 for `PUBLIC`.
+fn has(role: &str, grantee: &str) -> String {
+    format!("CASE WHEN {grantee} = 0 THEN true ELSE pg_has_role({role}, {grantee}, 'USAGE') END")
+}
+
 /// The tables `c` with the grants `a` through which such a role reaches rows. The role may be shut out by the
 /// schema, or by row level security without a policy for it.
 fn grants() -> String {
+    let (roles, is_granted, is_named) = (roles(), has("api.id", "a.grantee"), has("api.id", "named"));
     format!(
-        "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, aclexplode(c.relacl) a
+        "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, aclexplode(c.relacl) a, {roles}
   WHERE n.nspname = $1 AND c.relname = ANY (string_to_array($2, ' ')::name[]) AND a.grantee <> c.relowner
-    AND CASE WHEN pg_get_userbyid(a.grantee) IN ({NAMES}) THEN
-      has_schema_privilege(a.grantee, n.oid, 'USAGE') AND (NOT c.relrowsecurity OR EXISTS (
-        SELECT FROM pg_policy p, unnest(p.polroles) AS named WHERE p.polrelid = c.oid AND p.polpermissive
-          AND CASE WHEN named = 0 THEN true ELSE pg_has_role(a.grantee, named, 'USAGE') END)) END"
+    AND {is_granted} AND has_schema_privilege(api.id, n.oid, 'USAGE')
+    AND (NOT c.relrowsecurity OR EXISTS (
+      SELECT FROM pg_policy p, unnest(p.polroles) AS named WHERE p.polrelid = c.oid AND p.polpermissive AND {is_named}))"
     )
 }
 
 /// Returns the expression for the `REVOKE` statements that the tables need.
 pub fn revocations() -> String {
-    let revoke = "format('REVOKE ALL ON %I.%I FROM %I', n.nspname, c.relname, pg_get_userbyid(a.grantee))";
+    let grantee = "CASE WHEN a.grantee = 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END";
+    let revoke = format!("format('REVOKE ALL ON %I.%I FROM %s', n.nspname, c.relname, {grantee})");
     format!("ARRAY(SELECT DISTINCT {revoke} FROM {} ORDER BY 1)", grants())
 }
 
 /// Returns the expression for the login roles that would lose all their rights to a table by those statements.
 pub fn dependants() -> String {
+    let (grants, roles, is_revoked) = (grants(), roles(), has("api.id", "other.grantee"));
+    let (uses_it, has_other) = (has("r.oid", "a.grantee"), has("r.oid", "other.grantee"));
     format!(
-        "ARRAY(SELECT DISTINCT r.rolname::text FROM pg_roles r, {}
-    AND r.rolcanlogin AND NOT r.rolsuper
-    AND CASE WHEN a.grantee <> 0 THEN pg_has_role(r.oid, a.grantee, 'USAGE') END
-    AND NOT EXISTS (SELECT FROM aclexplode(c.relacl) other WHERE CASE WHEN other.grantee = 0 THEN true
-      ELSE pg_get_userbyid(other.grantee) NOT IN ({NAMES}) AND pg_has_role(r.oid, other.grantee, 'USAGE') END)
-  ORDER BY 1)",
-        grants()
+        "ARRAY(SELECT DISTINCT r.rolname::text FROM pg_roles r, {grants}
+    AND r.rolcanlogin AND NOT r.rolsuper AND {uses_it}
+    AND NOT EXISTS (SELECT FROM aclexplode(c.relacl) other
+      WHERE {has_other} AND NOT EXISTS (SELECT FROM {roles} WHERE {is_revoked}))
+  ORDER BY 1)"
     )
 }
 

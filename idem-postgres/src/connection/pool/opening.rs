@@ -227,7 +227,7 @@ impl Opener {
                 "SELECT current_setting('plan_cache_mode') = 'force_generic_plan'
                AND current_setting('enable_mergejoin') = 'off' AS is_planned, {BACKEND_AS_TEXT}, {STANDBYS},
                NOT pg_is_in_recovery() AS is_primary, {INSTALLED}, {may_switch} AS may_switch,
-               current_setting('synchronous_commit') NOT IN ('off', 'local') AND {MAY_CONFIRM} AS is_awaited"
+               current_setting('synchronous_commit') <> 'local' AND {MAY_CONFIRM} AS is_awaited"
             ))
         };
         let rows = match connection.fetch_all(inspection(MAY_SWITCH)).await {

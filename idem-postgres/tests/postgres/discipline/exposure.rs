@@ -28,7 +28,7 @@ async fn service(rig: &Rig) -> PostgresStore {
 async fn new_tables_do_not_keep_the_default_grants_of_an_api() {
     let server = Postgres::builder().start().await;
     let rig = shop(&server).await;
-    let schema = r#"it's $idem$ \ "odd""#;
+    let schema = r#"it's $$ \ "odd""#;
     rig.sql(format!(
         r#"{ROLES}; CREATE SCHEMA "{}"; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon, authenticated, service"#,
         schema.replace('"', "\"\"")
@@ -60,6 +60,7 @@ async fn only_the_owner_can_start_on_exposed_tables_and_then_everybody() {
             "{refusal}"
         );
     }
+    assert!(service.migration().await.unwrap().contains("REVOKE ALL ON public.idempotency_key FROM anon;\n"));
     let owners = rig.others(4, 2).await;
     for migrated in futures_util::future::join_all(owners.iter().map(PostgresStore::migrate)).await {
         migrated.unwrap();
@@ -101,4 +102,15 @@ async fn a_role_that_is_shut_out_in_another_way_is_left_alone() {
     rig.sql("CREATE POLICY all_rows ON idempotency_key TO anon USING (true)").await;
     rig.store.migrate().await.unwrap();
     assert_eq!(exposed(&rig).await, 13);
+}
+
+#[tokio::test]
+async fn a_grant_to_everybody_counts_once_there_is_such_a_role() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql("GRANT ALL ON ALL TABLES IN SCHEMA public TO PUBLIC").await;
+    rig.store.migrate().await.unwrap();
+    rig.sql(ROLES).await;
+    let refusal = rig.store.migrate().await.unwrap_err().to_string();
+    assert!(refusal.contains("idempotency_key FROM PUBLIC") && refusal.contains("service"), "{refusal}");
 }

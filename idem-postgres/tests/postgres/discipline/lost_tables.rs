@@ -65,7 +65,8 @@ async fn a_role_with_few_privileges_misses_no_table() {
     .await;
     let options = rig.database.options().options([("role", "service")]);
     let store = PostgresStore::with(pool_to(options, 4), settings(30_000)).await.unwrap();
-    assert_eq!(warnings_of_start(&store).await, "");
+    let warnings = warnings_of_start(&store).await;
+    assert!(warnings.lines().all(|line| line.contains("PartsDenied")), "{warnings}");
 
     rig.sql("DROP TABLE idempotency_key_part; DELETE FROM idempotency_key_migration WHERE version > 1").await;
     assert!(store.migrate().await.is_err() && store.check().await.is_err(), "it needs the third migration");

@@ -144,12 +144,23 @@ async fn backends_count_against_the_pool(role: &str) {
 }
 
 #[tokio::test]
+async fn a_session_that_syncs_no_commit_has_its_claims_confirmed_too() {
+    let server = Postgres::builder().start().await;
+    let (rig, proxy) = (shop(&server).await, Proxy::to(server.addr()).await);
+    let _standby = Standby::of(&server, &rig).await;
+    let options = proxy.options(&rig.database).options([("synchronous_commit", "off")]);
+    let store = PostgresStore::with(pool_to(options, 2), settings(60_000)).await.unwrap();
+    Path::Begin.go(&store, "k").await.unwrap();
+    assert!(statements_of_calls(&proxy).iter().any(|sql| sql.contains("FROM pg_stat_get_wal_senders()")));
+}
+
+#[tokio::test]
 async fn without_a_standby_nothing_is_confirmed() {
     let (rig, proxy) = (shop(postgres()).await, Proxy::to(postgres().addr()).await);
     let store =
         PostgresStore::with(pool_to(proxy.options(&rig.database), 2), settings(60_000)).await.unwrap();
-    // Claim, BEGIN, fence, order, message, answer, COMMIT; then a replay.
-    for statements in [7, 1] {
+    // Claim, BEGIN, fence, order, message, CLOSE, answer, COMMIT; then a replay.
+    for statements in [8, 1] {
         let before = statements_of_calls(&proxy).len();
         Path::Begin.go(&store, "k").await.unwrap();
         let sent = statements_of_calls(&proxy).split_off(before);

@@ -1,8 +1,7 @@
-//! `check` warns of connections in clear text. The server makes its certificate with `openssl`.
+//! No store starts with connections in clear text. The server makes its certificate with `openssl`.
 //!
 //! Whether sqlx has TLS depends on the features of the build. With `sslmode=allow` it uses none in any build.
 
-//! `check` warns of connections in clear text.use idem_postgres::PostgresStore;
 use idem_postgres::PostgresStore;
 use idem_test_support::{Pooler, Postgres};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};

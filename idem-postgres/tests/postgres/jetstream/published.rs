@@ -132,8 +132,8 @@ async fn a_duplicate_without_a_sequence_is_not_published() {
             let reply = format!(r#"{{"stream":"s","seq":{sequence},"duplicate":true}}"#);
             client.publish(request.reply.unwrap(), reply.into()).await.unwrap();
         };
-        let (published, ()) = tokio::join!(publisher.publish(&message), acknowledge);
-        assert_eq!(published.is_ok(), is_published, "{published:?}");
-        assert!(published.err().is_none_or(|error| !error.is::<Invalid>()), "it is tried again");
+        let (result, ()) = tokio::join!(publisher.publish(&message), acknowledge);
+        assert_eq!(result.is_ok(), is_published, "{result:?}");
+        assert!(result.err().is_none_or(|error| !error.is::<Invalid>()), "it is tried again");
     }
 }

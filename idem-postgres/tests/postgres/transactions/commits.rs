@@ -23,12 +23,12 @@ async fn the_order_and_its_answer_are_there_together() {
     let Ok(Answer::Executed(first)) = shop.order().await else { panic!("the first request runs") };
     let Ok(Answer::Replayed(again)) = shop.order().await else { panic!("the second request is replayed") };
     assert_eq!((&first, shop.orders().await), (&again, 1));
-    // The order is: begin, fence, the handler's insert, answer, commit.
+    // The order is: begin, fence, the handler's insert, the end of the guard, answer, commit.
     let seen = statements_of_calls(&shop.proxy);
     let from = seen.iter().position(|sql| sql.starts_with("BEGIN")).expect("a transaction");
     let kinds: Vec<_> =
-        seen[from..from + 5].iter().map(|sql| sql.trim_start().chars().take(5).collect::<String>()).collect();
-    assert_eq!(kinds, ["BEGIN", "SELEC", "INSER", "UPDAT", "COMMI"]);
+        seen[from..from + 6].iter().map(|sql| sql.trim_start().chars().take(5).collect::<String>()).collect();
+    assert_eq!(kinds, ["BEGIN", "SELEC", "INSER", "CLOSE", "UPDAT", "COMMI"]);
 }
 
 #[tokio::test]
