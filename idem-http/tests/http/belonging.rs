@@ -120,7 +120,7 @@ async fn a_layer_finds_the_key_of_a_put_in_its_body() {
     let app = Router::new().fallback(async move || own.run().to_string()).layer(idem.layer());
     for (body, runs) in [(r#"{"idempotency_key":"k"}"#, 1), ("{}", 3)] {
         for _ in 0..2 {
-            let put = http::Request::put("/refund").header("content-type", "application/json");
+            let put = charge().method("PUT").header("content-type", "application/json");
             assert_eq!(send(&app, put.body(body.into()).expect("a request")).await.status, 200);
         }
         assert_eq!(bench.runs(), runs, "{body}");
