@@ -47,8 +47,7 @@ where
     // Map fields have to be `BTreeMap`s, since a `HashMap` is encoded in another order each time.
     let encoded = message.encode_to_vec();
     let same = Fingerprint::of(method).body(&encoded).finish();
-    let mut prepared =
-        engine.prepare(id, same, policy).route(method.to_owned()).wait(WAIT);
+    let mut prepared = engine.prepare(id, same, policy).route(method.to_owned()).wait(WAIT);
     // A message of over 256 KiB is not stored, so only its client can resume it.
     if let Ok(stored) = StoredRequest::new(method, encoded) {
         prepared = prepared.store_request(stored);

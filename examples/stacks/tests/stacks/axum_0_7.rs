@@ -1,12 +1,6 @@
 //! The layer inside a nested router of axum 0.7, which hides the prefix of the path.
 
-use axum07::{
-    Router,
-    body::Body,
-    extract::OriginalUri,
-    http::Request,
-    routing::post,
-};
+use axum07::{Router, body::Body, extract::OriginalUri, http::Request, routing::post};
 use idem::{Engine, Idempotency, MemoryStore, Scope, http::IdempotencyLayer};
 use tower::ServiceExt as _;
 

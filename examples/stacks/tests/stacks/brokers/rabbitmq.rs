@@ -71,7 +71,9 @@ async fn rabbitmq_keeps_what_is_not_done_as_a_dead_letter() {
         shop.reach("parcels WHERE number = 7", 1).await;
         while aside.len() < 4 {
             match channel.basic_get("aside".into(), BasicGetOptions { no_ack: true }).await.unwrap() {
-                Some(it) => drop(aside.insert(String::from_utf8_lossy(&it.delivery.data).into_owned(), it.delivery)),
+                Some(it) => {
+                    drop(aside.insert(String::from_utf8_lossy(&it.delivery.data).into_owned(), it.delivery))
+                }
                 None => sleep(Duration::from_millis(20)).await,
             }
         }
