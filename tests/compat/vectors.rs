@@ -185,7 +185,9 @@ fn client_entry(seen: &mut Snapshot) {
     full.progress.busy_until = at(4004);
     full.progress.attempt_id = Uuid::from_bytes([8; 16]);
     full.progress.is_unmarked = true;
-    for (name, entry) in [("new", new), ("every field", full)] {
+    let mut of_account = new.clone();
+    of_account.account = Some("42".to_owned());
+    for (name, entry) in [("new", new), ("every field", full), ("with an account", of_account)] {
         seen.add(format!("client entry, {name}"), hex(&entry.encode()));
         assert_eq!(Entry::decode(&entry.encode()).unwrap(), entry);
     }

@@ -170,7 +170,7 @@ async fn a_cancelled_job_never_runs_and_one_that_has_begun_stays(incident: Incid
         .tells(&["jobs", "cancel", &shop.name("payout", "refused"), "--yes"], 0, &["1 job cancelled"])
         .await;
     let of_state = |state| ["jobs", "cancel", "--name", "payout", "--yes", "--state", state];
-    incident.tells(&["jobs", "cancel", "--name", "payout", "--yes"], 5, &["--state"]).await;
+    incident.tells(&["jobs", "cancel", "--name", "payout", "--yes"], 3, &["--state"]).await;
     incident.tells(&of_state("failing"), 5, &["0 jobs cancelled", "idem answer"]).await;
     incident.tells(&of_state("scheduled"), 0, &["1 job cancelled", &shop.name("payout", "delayed")]).await;
     assert_eq!(incident.jobs(&["--reveal"], "key").await, ["begun"]);
