@@ -8,7 +8,7 @@ use crate::{Job, Ratio};
 const ROWS: [(Job, &str, &str, &str); 5] = [
     (Job::Charge, "sqlite", "SQLite: the README's charge", "#8a8a8a"),
     (Job::Charge, "idem", "Postgres: the README's charge", "#5b8def"),
-    (Job::Charge, "tuned", "the same with two commits", "#5b8def"),
+    (Job::Charge, "tuned", "the same with fewer commits", "#5b8def"),
     (Job::AtMostOnce, "idem", "at_most_once", "#5b8def"),
     (Job::Replay, "idem", "a replay", "#5b8def"),
 ];

@@ -69,6 +69,7 @@ macro_rules! list {
 list! { ($)
     claim {
         claim_first_takes_the_key "the first claim takes the key: a new operation with token 1"
+        claim_without_sync_holds_the_key "a claim that need not wait for the disk is seen by other claims at once"
         claim_second_waits_for_the_lease
             "while the owner works, a duplicate is told how much of the lease is left"
         claim_is_visible_before_it_returns "every other connection sees a claim once it is answered"

@@ -245,6 +245,10 @@ impl KeyStore for Faulty {
             .await
     }
 
+    fn takes_unsynced_claims(&self) -> bool {
+        false // a planned fault counts on the same checkpoints in each run
+    }
+
     fn takes_start_records(&self) -> bool {
         false // a planned fault has to meet each checkpoint
     }

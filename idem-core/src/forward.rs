@@ -40,7 +40,8 @@ macro_rules! __forward {
         };
     };
     (@KeyStore ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => claim look renew checkpoint complete
-        release ended key_status cancel_key max_recovery_data identity takes_start_records); };
+        release ended key_status cancel_key max_recovery_data identity takes_unsynced_claims
+        takes_start_records); };
     (@Admin ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => sweep stuck find resolve decisions
         drop_answers sweep_decisions erase_scope export_rows import_rows); };
     (@Search ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => search latest_decisions place
@@ -66,6 +67,7 @@ macro_rules! __forward {
         cancel_key<'a>(id: &'a KeyId, retention: Duration) -> KeyStatus); };
     (@max_recovery_data $to:tt) => { $crate::__forward!($to max_recovery_data -> usize); };
     (@identity $to:tt) => { $crate::__forward!($to identity -> Option<String>); };
+    (@takes_unsynced_claims $to:tt) => { $crate::__forward!($to takes_unsynced_claims -> bool); };
     (@takes_start_records $to:tt) => { $crate::__forward!($to takes_start_records -> bool); };
 
     (@sweep $to:tt) => { $crate::__forward!($to sweep<>(limit: u32) -> u64); };

@@ -51,7 +51,8 @@ pub use state::{Command, Record, RepeatUntil, State, Transition};
 pub trait KeyStore: Debug + Send + Sync + 'static {
     /// Claims a key, or returns why it is not free.
     ///
-    /// When it returns `Claimed`, the claim is committed and visible to every other claim.
+    /// When it returns `Claimed`, the claim is committed and visible to every other claim. It is durable too,
+    /// unless [`ClaimRequest::needs_sync`] allows otherwise.
     ///
     /// # Errors
     /// `Unavailable`, also if the request has no fingerprint of the record's version; `Unknown`; `Corrupt`;
@@ -157,6 +158,12 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
     /// a service. No guarantee rests on it. The default is `None`. A wrapper forwards the call.
     fn identity(&self) -> Option<String> {
         None
+    }
+
+    /// Returns whether the next claim may come without [`needs_sync`](ClaimRequest::needs_sync), which saves a
+    /// wait for the disk. The default is `false`. The engine asks before each claim.
+    fn takes_unsynced_claims(&self) -> bool {
+        false
     }
 
     /// Returns whether a claim may carry a [start record](ClaimRequest::start_record), which saves a commit.

@@ -140,7 +140,7 @@ impl<S: KeyStore> KeyStore for NegativeCache<S> {
     }
 
     idem_core::__forward!(self, self.store => checkpoint key_status cancel_key max_recovery_data identity
-        takes_start_records);
+        takes_unsynced_claims takes_start_records);
 }
 
 #[deny(clippy::missing_trait_methods)]

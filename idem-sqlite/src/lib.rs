@@ -1,7 +1,7 @@
 //! The embedded store for idempotency keys: one SQLite file for keys, your own tables, outbox and inbox.
 //!
-//! Any number of tasks and processes on one machine may share the file. Each write is synced to the disk
-//! before its call returns, and all calls that wait share one commit.
+//! Any number of tasks and processes on one machine may share the file. Each write that a call or a response
+//! depends on is synced to the disk first, and all calls that wait share one commit.
 //!
 //! ```no_run
 //! # async fn open() -> Result<(), Box<dyn std::error::Error>> {

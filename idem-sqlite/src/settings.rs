@@ -11,7 +11,6 @@ pub struct Settings {
     pub(crate) inbox_retention: Duration,
     pub(crate) must_exist: bool,
     pub(crate) keyring: Option<Keyring>,
-    pub(crate) first_effect_with_claim: bool,
 }
 
 impl Settings {
@@ -22,7 +21,6 @@ impl Settings {
             inbox_retention: INBOX_RETENTION,
             must_exist: false,
             keyring: None,
-            first_effect_with_claim: false,
         }
     }
 
@@ -65,21 +63,6 @@ impl Settings {
     #[must_use]
     pub fn keyring(mut self, keyring: Keyring) -> Self {
         self.keyring = Some(keyring);
-        self
-    }
-
-    /// Commits the start record of a keyed [`first_effect`](idem_core::engine::Prepared::first_effect) with the
-    /// claim, which saves a commit and a sync. By default the store ignores `first_effect`.
-    ///
-    /// After a crash that effect counts as begun, and it is in doubt unless a run resumes it within its window.
-    /// If the handler was about to refuse the request, or to do something else first, the operation can be
-    /// blocked. An effect with an input, a reference or a shorter window can then be paid twice. So read every
-    /// route that names a first effect before you set this. Work that runs at most once keeps its own commit.
-    ///
-    /// Processes with and without this setting resume each other's operations.
-    #[must_use]
-    pub fn first_effect_with_claim(mut self) -> Self {
-        self.first_effect_with_claim = true;
         self
     }
 }

@@ -26,7 +26,7 @@ UPDATE idempotency_key_outbox SET created_at = created_at + $1, due_at = due_at 
 impl Shop<SqliteStore> {
     pub(crate) async fn open(folder: &Path) -> Self {
         let options = SqliteConnectOptions::new().filename(folder.join("shop.db")).create_if_missing(true);
-        let store = SqliteStore::with(options, Settings::new().first_effect_with_claim()).await.unwrap();
+        let store = SqliteStore::with(options, Settings::new()).await.unwrap();
         store.migrate().await.unwrap();
         Self::of(store)
     }

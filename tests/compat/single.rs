@@ -10,9 +10,9 @@ use crate::{
     shop::{Shop, Trouble},
 };
 
-pub(crate) const A_DAY: Effect = Effect::keyed(Duration::from_hours(24));
+const A_DAY: Effect = Effect::keyed(Duration::from_hours(24));
 
-/// The claim of a key that begins with `first` carries the start record of its call.
+/// In the data of 0.1.11, the claim of a key that begins with `first` has carried the start record of its call.
 pub(crate) const REQUESTS: [(&str, Trouble); 10] = [
     ("firstcharge-claimed", Trouble::Crash("start")),
     ("firstcharge-in-charge", Trouble::Crash("charge")),

@@ -5,7 +5,6 @@ use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
     process::Stdio,
-    thread,
     time::Duration,
 };
 
@@ -21,9 +20,8 @@ use sqlx::postgres::PgPoolOptions;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     process::{Child, Command},
-    runtime::Runtime,
     task::yield_now,
-    time::{self, sleep},
+    time::sleep,
 };
 
 use crate::{ARGUMENTS, case::signal};
@@ -138,31 +136,6 @@ async fn a_thawed_call_that_holds_the_only_connection_of_the_pool_is_booked() {
     let bank = folder.path().join("ledger");
     Frozen::in_its_call(&database.url(), &bank).await.thaw_and_end().await;
     assert!(matches!(pay(&store, &bank, async {}).await, Ok(Answer::Replayed(_))));
-    assert_eq!(transfers(&bank), 1);
-}
-
-/// Only Postgres commits a start record with the claim. The blocked runtime, whose clock is paused, stands for
-/// a host that stops the monotonic clock.
-#[tokio::test]
-async fn a_freeze_between_a_claim_with_a_start_record_and_its_call_counts_too() {
-    let database = postgres().database().await;
-    let store = PostgresStore::with(database.pool(4).await, patient()).await.unwrap();
-    store.migrate().await.unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let bank = folder.path().join("ledger");
-    let url = database.url();
-    let ledger = bank.clone();
-    let work = async move |op| {
-        let other = async { reconcile_and_pay(&PostgresStore::connect(&url).await.unwrap(), &ledger).await };
-        time::pause();
-        thread::scope(|scope| drop(scope.spawn(|| Runtime::new().unwrap().block_on(other))));
-        time::resume();
-        transfer(op, ledger, async {}).await
-    };
-    let engine = Engine::new(store);
-    let prepared = engine.prepare(id(), Fingerprint::of("payout").finish(), &Policy::default().lease(LEASE));
-    let ran = prepared.first_effect("payout", Effect::at_most_once()).run(work).await;
-    assert!(!matches!(ran, Err(RunError::Panicked)));
     assert_eq!(transfers(&bank), 1);
 }
 

@@ -13,6 +13,7 @@
 
 mod case;
 mod frozen;
+mod lost_claims;
 mod page;
 mod payouts;
 mod provider;

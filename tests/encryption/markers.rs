@@ -104,7 +104,7 @@ async fn use_the_paths_of_postgres(shop: &Shop<PostgresStore>, url: &str) {
         };
         let policy = Policy::default();
         let prepare = || shop.engine.prepare(id.clone(), Fingerprint::of("order").finish(), &policy);
-        drop(prepare().first_effect("charge", keyed).run(work.clone()).await.unwrap());
+        drop(prepare().run(work.clone()).await.unwrap());
         // The hint in Redis may outlive the commit.
         let again = prepare().wait(Duration::from_mins(1)).run(work).await.unwrap();
         assert!(matches!(&again, Answer::Replayed(it) if *it == shop.answer()), "{way}: {again:?}");

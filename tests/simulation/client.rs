@@ -20,7 +20,7 @@ use crate::{
     features::Feature as F,
     handler::Order,
     judge::Symptom,
-    service::{JOB, Service, VERSION, first_effect, path, policy},
+    service::{JOB, Service, VERSION, path, policy},
     story::Entry,
 };
 
@@ -148,9 +148,6 @@ async fn run(service: &Service, order: Order, entry: Entry) -> (Told, String) {
     let request = (entry == Entry::Prepared).then(|| StoredRequest::new(JOB, order.body()).unwrap());
     let id = app.story.id(key);
     let mut prepared = service.engine.prepare(id.clone(), same, &policy()).store_request(request);
-    if let Some((name, effect)) = first_effect(&app.story.purchases[key.purchase]) {
-        prepared = prepared.first_effect(name, effect);
-    }
     if app.story.on.has(F::EqualRequests) {
         prepared = prepared.wait(Idempotency::WAIT);
     }

@@ -173,9 +173,7 @@ impl Database {
 
 async fn open(url: &str) -> Store {
     if url.starts_with("sqlite") {
-        // The stores outlive a story, so `Faulty` hides this setting from the stories that lack it.
-        let settings = idem::sqlite::Settings::new().first_effect_with_claim();
-        return Store::Sqlite(SqliteStore::with(url.parse().unwrap(), settings).await.unwrap());
+        return Store::Sqlite(SqliteStore::connect(url).await.unwrap());
     }
     Store::Postgres(PostgresStore::connect(url).await.unwrap())
 }

@@ -116,8 +116,8 @@ pub(crate) struct History {
     pub(crate) is_erased: bool,
     /// Repeatable calls leave no mark, so they count only once a handler has their result.
     pub(crate) results: BTreeSet<u8>,
-    /// The store has committed the start record of a first effect with the claim.
-    pub(crate) has_claimed_start_record: bool,
+    /// A crash of the database has lost an unsynced claim of it.
+    pub(crate) has_lost_claim: bool,
     /// When a handler has first reached each effect.
     pub(crate) asked: BTreeMap<u8, Duration>,
     /// The number of requests when an operator stopped it, if nothing was running then.

@@ -8,7 +8,7 @@ use idem::{
     KeyId, KeyStatus, KeyStore, StoredResponse,
     admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
     error::{StoreError, StoreErrorKind},
-    store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint, Repeat, probe::Probe},
+    store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, RecoveryPoint, Repeat, probe::Probe},
 };
 
 use crate::{
@@ -22,7 +22,6 @@ use crate::{
 pub(crate) struct Faulty {
     pub(crate) store: Arc<dyn Admin>,
     pub(crate) host: Arc<Host>,
-    pub(crate) may_take_marks: bool,
 }
 
 impl Faulty {
@@ -38,6 +37,24 @@ impl Faulty {
     async fn read<T>(&self, id: &KeyId, call: impl Future<Output = T>) -> T {
         self.host.turn(self.key(id)).await;
         self.real(call).await
+    }
+
+    /// Lets the database lose the first unsynced claim of a key, while its owner goes on. A freed record stands
+    /// for a missing one: the owner's writes fail, and the next claim begins another operation.
+    async fn lose_if_unsynced(&self, request: &ClaimRequest, claim: &Claim) -> Result<(), StoreError> {
+        let key = self.key(&request.id);
+        let may_be_lost = !request.needs_sync && claim.origin() == Origin::New;
+        if !may_be_lost || !self.host.story.purchases[key.purchase].loses_claim {
+            return Ok(());
+        }
+        {
+            let mut facts = self.host.outside.facts();
+            if std::mem::replace(&mut facts.of(key).has_lost_claim, true) {
+                return Ok(());
+            }
+            facts.note(format!("{key}: the database crashes, and loses the claim"));
+        }
+        self.store.release(claim, Duration::ZERO).await
     }
 
     async fn write<T: Send>(
@@ -90,12 +107,8 @@ impl KeyStore for Faulty {
         let _work = Arc::clone(&self.host.work);
         let claiming = async {
             let outcome = self.store.claim(request).await?;
-            // This is noted before a fault strikes, since the process may die without the reply.
-            if let (ClaimOutcome::Claimed(claim), Some(_)) = (&outcome, &request.start_record)
-                && claim.fence().token == 1
-                && claim.point().is_some()
-            {
-                self.host.outside.facts().of(self.key(&request.id)).has_claimed_start_record = true;
+            if let ClaimOutcome::Claimed(claim) = &outcome {
+                self.lose_if_unsynced(request, claim).await?;
             }
             Ok(outcome)
         };
@@ -168,8 +181,12 @@ impl KeyStore for Faulty {
         self.store.identity()
     }
 
+    fn takes_unsynced_claims(&self) -> bool {
+        self.store.takes_unsynced_claims()
+    }
+
     fn takes_start_records(&self) -> bool {
-        self.may_take_marks && self.store.takes_start_records()
+        self.store.takes_start_records()
     }
 }
 

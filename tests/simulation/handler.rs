@@ -60,7 +60,7 @@ impl Order {
 #[error("sold out")]
 struct SoldOut;
 
-pub(crate) fn effect(kind: Kind) -> Effect {
+fn effect(kind: Kind) -> Effect {
     match kind {
         Kind::Repeatable => Effect::repeatable(),
         Kind::Keyed => Effect::keyed(WINDOW),

@@ -140,8 +140,6 @@ impl Rest {
 pub(crate) struct Judge {
     story: Arc<Story>,
     pub(crate) breaches: Vec<Breach>,
-    /// The keys that the start record of their claim has left blocked.
-    pub(crate) blocked_by_claim: Vec<Key>,
 }
 
 /// What has happened under one key.
@@ -196,7 +194,7 @@ fn has_duplicate<T: Ord>(list: &[T]) -> bool {
 
 impl Judge {
     pub(crate) fn new(story: Arc<Story>) -> Self {
-        Self { story, breaches: Vec::new(), blocked_by_claim: Vec::new() }
+        Self { story, breaches: Vec::new() }
     }
 
     fn record(&mut self, facts: &mut Facts, key: Key, verdicts: Verdicts) {

@@ -42,8 +42,8 @@ fn smaller(story: &Story) -> Vec<Story> {
         if purchase.is_large {
             add(&|story| story.purchases[at].is_large = false);
         }
-        if purchase.marks_early {
-            add(&|story| story.purchases[at].marks_early = false);
+        if purchase.loses_claim {
+            add(&|story| story.purchases[at].loses_claim = false);
         }
         for program in simpler(&purchase.program) {
             if !program.is_empty() || purchase.entry != Entry::WholeHandler {

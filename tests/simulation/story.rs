@@ -32,8 +32,8 @@ pub(crate) struct Purchase {
     pub(crate) program: Vec<Action>,
     /// It first records a large value, and gives each effect an input and a reference.
     pub(crate) is_large: bool,
-    /// It names its first effect, so that the claim can carry the mark.
-    pub(crate) marks_early: bool,
+    /// The database loses the first unsynced claim of each of its keys.
+    pub(crate) loses_claim: bool,
 }
 
 /// How a purchase reaches the engine.
@@ -316,7 +316,7 @@ fn purchase(random: &mut Rng, on: Features) -> Purchase {
         account: if entry == Entry::Job { ACCOUNTS[2] } else { ACCOUNTS[random.usize(..2)] },
         program,
         is_large: entry != Entry::WholeHandler && on.has(F::LargeValues) && random.bool(),
-        marks_early: random.u8(0..4) == 0,
+        loses_claim: random.u8(0..4) == 0,
     }
 }
 

@@ -26,8 +26,7 @@ pub(crate) struct Played {
     /// What has acted on each key.
     pub(crate) met: Vec<(Key, Features)>,
     pub(crate) lines: Vec<String>,
-    /// The keys that the start record of their claim has left blocked.
-    pub(crate) blocked_by_claim: Vec<Key>,
+    pub(crate) has_lost_claim: bool,
 }
 
 pub(crate) struct World<'a> {
@@ -72,7 +71,7 @@ pub(crate) fn play(lab: &Lab, story: &Story) -> Played {
     let met = facts.keys.iter().map(|(key, history)| (*key, history.met)).collect();
     Played {
         breaches: world.judge.breaches,
-        blocked_by_claim: world.judge.blocked_by_claim,
+        has_lost_claim: facts.keys.values().any(|history| history.has_lost_claim),
         met,
         lines: std::mem::take(&mut facts.lines),
     }

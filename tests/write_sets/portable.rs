@@ -216,7 +216,7 @@ async fn a_charge_survives_every_crash() {
                 Ok(writes.emit(Message::json("placed", &charge)?).complete(response()).await?.into())
             };
             let idem = Idempotency::new(trial.engine(), |_| Scope::new(42).ok());
-            let charge = idem.resumable(charge).first_effect("charge", KEYED);
+            let charge = idem.resumable(charge);
             trial.worker(idem::worker::Worker::new(&store).route("POST /", &charge, ()));
             let app = Router::new().route("/", post(charge));
             let request = http::Request::post("/").header("idempotency-key", "k").body(String::new())?;

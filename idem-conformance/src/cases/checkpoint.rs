@@ -143,7 +143,7 @@ pub(super) async fn checkpoint_until_keeps_the_earlier_end(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_of_a_claim_is_whole_or_missing(bench: &Bench) {
-    for repeat in [Repeat::Until(LEASE), Repeat::Never, Repeat::Always] {
+    for repeat in [Repeat::Never, Repeat::Always] {
         let (id, start_record) = (bench.id(), point(1, "charging"));
         let mut carrying = request(&id).again();
         carrying.start_record = bench.store.takes_start_records().then(|| (start_record.clone(), repeat));

@@ -40,6 +40,18 @@ pub(super) async fn claim_first_takes_the_key(bench: &Bench) {
     );
 }
 
+pub(super) async fn claim_without_sync_holds_the_key(bench: &Bench) {
+    let id = bench.id();
+    let mut unsynced = request(&id).again();
+    unsynced.needs_sync = !bench.store.takes_unsynced_claims();
+    let outcome = bench.store.claim(&unsynced).await;
+    let Ok(ClaimOutcome::Claimed(owner)) = outcome else {
+        panic!("a free key was answered with {outcome:?}")
+    };
+    assert!(matches!(bench.ask(&id).await, ClaimOutcome::InProgress { .. }));
+    bench.checkpoint(&Arc::new(owner), &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+}
+
 pub(super) async fn claim_second_waits_for_the_lease(bench: &Bench) {
     let (id, _claim) = bench.fresh().await;
     for left in [LEASE, LEASE / 2] {

@@ -108,7 +108,7 @@ impl KeyStore for Watched {
     }
 
     idem_core::__forward!(self, self.store => look max_recovery_data key_status cancel_key identity
-        takes_start_records ended);
+        takes_unsynced_claims takes_start_records ended);
 }
 
 impl fmt::Debug for Watched {

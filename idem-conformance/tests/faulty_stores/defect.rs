@@ -43,6 +43,7 @@ macro_rules! defects {
                         | Self::ResolveForgetsEffects
                         | Self::ResolveEndsDoubt
                         | Self::StartRecordRepeats
+                        | Self::UnsyncedClaimUnseen
                         | Self::SweepPicksThenDeletes
                         | Self::SweepCountsPicks
                         | Self::WedgedByDrop
@@ -197,6 +198,7 @@ defects! {
     RequestForgottenByCheckpoint "deletes the captured request on a checkpoint" [request_survives_what_ends_nothing]
     RequestForgottenByDecision "deletes the captured request on every decision" [request_goes_with_a_decided_answer]
 
+    UnsyncedClaimUnseen "takes a claim that needs no sync for one that needs no write" [claim_without_sync_holds_the_key]
     StartRecordRepeats "stores the start record of a claim without its rule for repeats" [checkpoint_of_a_claim_is_whole_or_missing]
 
     // Renewals.

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, Mutex, PoisonError, atomic::Ordering},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use async_trait::async_trait;
@@ -11,7 +11,8 @@ use idem_core::{
     admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
     error::{StoreError, StoreErrorKind},
     store::{
-        AttemptId, Claim, ClaimOutcome, ClaimRequest, Command, Record, RecoveryPoint, Repeat, Transition,
+        AttemptId, Claim, ClaimOutcome, ClaimRequest, Command, OperationId, Record, RecoveryPoint, Repeat,
+        Transition, state,
     },
 };
 
@@ -99,7 +100,14 @@ impl FaultyStore {
 #[async_trait]
 impl KeyStore for FaultyStore {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
+        if self.wrong(Defect::UnsyncedClaimUnseen) && !request.needs_sync {
+            return state::claim(None, request, SystemTime::UNIX_EPOCH, OperationId::random()).answer;
+        }
         self.claim_by_defect(request).await
+    }
+
+    fn takes_unsynced_claims(&self) -> bool {
+        self.wrong(Defect::UnsyncedClaimUnseen)
     }
 
     fn takes_start_records(&self) -> bool {

@@ -153,5 +153,6 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
         encrypted::fits_into(self.store.max_recovery_data().min(RecoveryPoint::MAX_LONG_DATA))
     }
 
-    crate::__forward!(self, self.store => renew release ended identity takes_start_records);
+    crate::__forward!(self, self.store => renew release ended identity takes_unsynced_claims
+        takes_start_records);
 }

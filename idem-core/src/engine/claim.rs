@@ -25,9 +25,8 @@ use crate::{
         Claimed, ListedOperation, Run,
         cancel_safety::shield,
         claimed_start_record::ClaimedStartRecord,
-        first_effect::FirstEffect,
         store_wait::Stall,
-        thaw::Moment,
+        unsynced_claim::SyncedHandlers,
         write_retry::{catch_panic, claim_until_known},
     },
     store::{ClaimOutcome, ClaimRequest},
@@ -42,7 +41,7 @@ pub(super) struct Unclaimed<E> {
     pub(super) policy: Policy,
     pub(super) request: ClaimRequest,
     pub(super) route: Option<String>,
-    pub(super) first_effect: Option<FirstEffect>,
+    pub(super) synced_handlers: Arc<SyncedHandlers>,
     /// The only operation that may run, for a worker that finishes it without its client.
     pub(super) listed: Option<ListedOperation>,
     /// The lock under which jobs that have crashed run one at a time. `None` unless the caller is a relay.
@@ -142,7 +141,6 @@ impl<E: Send + 'static> Unclaimed<E> {
 
     /// Claims the key and starts the work in a task of its own.
     async fn claim(self, permit: Permit, group: Option<Arc<Group>>) -> Result<ClaimResult<E>, Error> {
-        let asked = Moment::now();
         let claimed = claim_until_known(&*self.store, &self.request, self.policy.settle_within, false).await;
         event::claimed(&self.request.id, claimed.as_ref().map(|(outcome, _)| outcome));
         let (claim, sent) = match claimed {
@@ -163,7 +161,7 @@ impl<E: Send + 'static> Unclaimed<E> {
             policy,
             mut request,
             route,
-            first_effect,
+            synced_handlers,
             engine_id,
             listed,
             crash_lock,
@@ -172,8 +170,7 @@ impl<E: Send + 'static> Unclaimed<E> {
             work,
             ..
         } = self;
-        let (start_record, blank) =
-            ClaimedStartRecord::of(&claim, request.start_record.take(), asked).unzip();
+        let (start_record, blank) = ClaimedStartRecord::of(&claim, request.start_record.take()).unzip();
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
         journal.resume(route);
@@ -181,8 +178,9 @@ impl<E: Send + 'static> Unclaimed<E> {
             journal.tries.crashed_runs = journal.tries.crashed_runs.min(crashed_runs);
         }
         let is_queued = crash_lock.is_some();
-        let first_effect = first_effect.filter(|_| start_record.is_some());
-        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued, first_effect };
+        // The origin does not tell, since a claim whose reply was lost may have begun the operation too.
+        let unsynced_claim = (!request.needs_sync && claim.fence().token == 1).then_some(synced_handlers);
+        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued, unsynced_claim };
         let run = Run::new(claimed, journal, start_record, engine_id, listed);
         let task = RunTask { run, admission, read, resent, is_restored, crash_lock, work };
         Ok(ClaimResult::Running(RunHandle::spawn(task, group)))

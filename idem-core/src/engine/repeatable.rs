@@ -12,7 +12,7 @@ use std::{
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
-use super::{Answer, Ending, Prepared, Reported, RunError};
+use super::{Answer, Ending, Prepared, Reported, RunError, prepared::WorkKind};
 use crate::{Operation, event::Failure};
 
 const DROPPED: &str = "the handler was dropped with its request, so its work may be half done";
@@ -31,7 +31,7 @@ impl Prepared<'_> {
         mut self,
         work: impl FnOnce(Operation) -> F + Send,
     ) -> Result<Answer, RunError<E>> {
-        self.is_repeatable = true;
+        self.kind = WorkKind::Repeatable;
         let (start, started) = oneshot::channel::<Start<E>>();
         let serve = async {
             if let Ok((operation, report)) = started.await {

@@ -79,7 +79,10 @@ impl Run {
         };
         progress.may_have_checkpoint = not_refused.into_inner() > 0;
         match written {
-            Ok(()) => Ok(()),
+            Ok(()) => {
+                progress.unsynced_claim.take_if(|_| point.needs_sync());
+                Ok(())
+            }
             Err(error) if error.kind() == StoreErrorKind::ClaimLost => {
                 Err(self.note_failed_write(progress, error))
             }

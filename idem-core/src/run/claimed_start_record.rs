@@ -1,15 +1,14 @@
-//! The first start record of an operation, if it is committed together with the claim. That saves a commit.
+//! The start record of a handler that runs at most once, if it is committed together with the claim. That saves a
+//! commit.
 //!
 //! The journal of the run does not have this start record until the work asks for exactly the same one.
 //! Before any other write the start record is withdrawn, so the rest of the engine sees a record without it.
 
-use tokio::time::Instant;
-
-use super::{Progress, Run, thaw::Moment};
+use super::{Progress, Run};
 use crate::{
-    Effect, Error, Policy,
+    Error,
     error::StoreError,
-    journal::{Journal, Open, REPEATABLE},
+    journal::{HANDLER, Journal, Open, REPEATABLE},
     store::{Claim, RecoveryPoint, Repeat},
 };
 
@@ -18,29 +17,16 @@ use crate::{
 pub(crate) struct ClaimedStartRecord {
     /// The checkpoint with the start record. `None` once a withdrawal was sent, because the withdrawal may
     /// reach the store at any time.
-    checkpoint: Option<(RecoveryPoint, Repeat)>,
-    /// When the claim was first sent.
-    pub(super) sent: Moment,
+    checkpoint: Option<RecoveryPoint>,
     /// The checkpoint that withdraws the start record. Its number is reserved.
     blank: RecoveryPoint,
 }
 
-/// Returns the first checkpoint of a run that begins with this effect, if the effect needs a start record.
-pub(crate) fn first_start_record(
-    name: &str,
-    effect: Effect,
-    route: Option<String>,
-    policy: &Policy,
-) -> Result<Option<(RecoveryPoint, Repeat)>, Error> {
-    effect.check(policy)?;
-    let (open, repeat) = match effect.repeat {
-        Repeat::Until(window) => (Open::Keyed, Repeat::Until(window.saturating_sub(policy.margin()))),
-        Repeat::Never => (Open::Never, Repeat::Never),
-        Repeat::Always | Repeat::Again | Repeat::Keep => return Ok(None),
-    };
+/// Returns the first checkpoint of a handler that runs at most once.
+pub(crate) fn at_most_once_point(route: Option<String>) -> Result<(RecoveryPoint, Repeat), Error> {
     let mut journal = Journal::default();
     journal.resume(route);
-    Ok(Some((journal.add_start_record(name, open)?, repeat)))
+    Ok((journal.add_start_record(HANDLER, Open::Never)?, Repeat::Never))
 }
 
 /// Returns the first checkpoint of a repeatable handler. It opens no effect, so it is never withdrawn.
@@ -53,36 +39,26 @@ pub(crate) fn repeatable_point(route: Option<String>) -> Result<(RecoveryPoint, 
 impl ClaimedStartRecord {
     /// Returns the start record and the empty journal of its run, if the store has written `checkpoint` for
     /// this very claim.
-    pub(crate) fn of(
-        claim: &Claim,
-        checkpoint: Option<(RecoveryPoint, Repeat)>,
-        sent: Moment,
-    ) -> Option<(Self, Journal)> {
-        let checkpoint = checkpoint.filter(|(_, repeat)| *repeat != Repeat::Always);
+    pub(crate) fn of(claim: &Claim, checkpoint: Option<(RecoveryPoint, Repeat)>) -> Option<(Self, Journal)> {
+        let Some((point, Repeat::Never)) = checkpoint else { return None };
         // A later owner finds the same bytes, and a call may have followed them.
-        let checkpoint =
-            checkpoint.filter(|(point, _)| claim.fence().token == 1 && claim.point() == Some(point))?;
+        if claim.fence().token != 1 || claim.point() != Some(&point) {
+            return None;
+        }
         let mut journal = Journal::unread(claim.checkpoint());
         let blank = journal.point("settled").ok()?;
-        Some((Self { checkpoint: Some(checkpoint), sent, blank }, journal))
+        Some((Self { checkpoint: Some(point), blank }, journal))
     }
 }
 
 impl Progress {
-    /// Uses the claim's start record in place of this checkpoint, if both have the same content. Returns when
-    /// the claim was sent.
-    pub(super) fn take_claimed_start_record(
-        &mut self,
-        point: &RecoveryPoint,
-        repeat: Repeat,
-    ) -> Option<Instant> {
+    /// Uses the claim's start record in place of this checkpoint, if both have the same content. Returns
+    /// whether it did.
+    pub(super) fn take_claimed_start_record(&mut self, point: &RecoveryPoint) -> bool {
         let is_same = |claimed: &mut ClaimedStartRecord| {
-            claimed
-                .checkpoint
-                .as_ref()
-                .is_some_and(|(committed, rule)| committed.data() == point.data() && *rule == repeat)
+            claimed.checkpoint.as_ref().is_some_and(|committed| committed.data() == point.data())
         };
-        self.claimed_start_record.take_if(is_same).map(|claimed| claimed.sent.monotonic)
+        self.claimed_start_record.take_if(is_same).is_some()
     }
 }
 

@@ -39,9 +39,11 @@ impl Run {
                 Some(_) | None => progress.journal.point(name)?,
             };
             debug_assert!(point.needs_sync(), "a start record waits for the disk");
-            let (sent, written) = match progress.take_claimed_start_record(&point, repeat) {
-                Some(sent) => (sent, Ok(())),
-                None => (Instant::now(), self.checkpoint(progress, &point, repeat).await),
+            let sent = Instant::now();
+            let written = if progress.take_claimed_start_record(&point) {
+                Ok(())
+            } else {
+                self.checkpoint(progress, &point, repeat).await
             };
             let committed = written.and_then(|()| {
                 progress.journal.confirm();

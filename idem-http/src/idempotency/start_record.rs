@@ -15,7 +15,7 @@ use std::{
     },
 };
 
-use idem_core::{Effect, engine::Prepared};
+use idem_core::engine::Prepared;
 
 /// The flag that says that the route's extractors have accepted a request.
 const PASSED: u8 = 1;
@@ -26,8 +26,6 @@ const WAITED: u8 = 2;
 #[derive(Clone)]
 pub(crate) enum FirstStartRecord {
     Unknown,
-    /// The start record of the effect that `first_effect` names.
-    Effect(&'static str, Effect),
     /// The start record of a handler that runs at most once, with the flags of what its extractors have done
     /// so far. Extractors run after the claim, and a crash while one of them waits should not put the
     /// operation in doubt. So the claim carries the start record only if they have passed and have never
@@ -39,10 +37,7 @@ impl FirstStartRecord {
     /// Asks the engine to commit the start record with the claim, if the record is known and that is safe.
     pub(crate) fn add_to_claim<'e>(&self, prepared: Prepared<'e>) -> Prepared<'e> {
         match self {
-            Self::Effect(name, effect) => prepared.first_effect(name, *effect),
-            Self::Handler(seen) if seen.load(Relaxed) == PASSED => {
-                prepared.first_effect("handler", Effect::at_most_once())
-            }
+            Self::Handler(seen) if seen.load(Relaxed) == PASSED => prepared.at_most_once(),
             Self::Handler(_) | Self::Unknown => prepared,
         }
     }

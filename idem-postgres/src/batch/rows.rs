@@ -116,6 +116,10 @@ impl ClaimRow {
         Self { claim, start_record, is_claim }
     }
 
+    fn any_needs_sync(rows: &[Self]) -> bool {
+        rows.iter().any(|row| row.claim.needs_sync || !row.is_claim)
+    }
+
     fn outcome(&self, row: &PgRow) -> Option<<Self as Row>::Output> {
         // A batch compares with the current fingerprint only.
         let has_older = self.claim.fingerprints.iter().nth(1).is_some();
@@ -138,6 +142,10 @@ impl Row for ClaimRow {
         ROW_OVERHEAD + self.claim.request.as_ref().map_or(0, |request| request.data().len())
     }
 
+    fn kind(rows: &[Self]) -> Option<Kind> {
+        (!Self::any_needs_sync(rows)).then_some(Kind::UnsyncedClaim)
+    }
+
     fn bind<'q>(rows: &'q [Self], query: Bound<'q>) -> Bound<'q> {
         query
             .bind(column(rows, |row| row.claim.id.scope().as_str()))
@@ -153,7 +161,8 @@ impl Row for ClaimRow {
             .bind(column(rows, |row| row.claim.id.name()))
             .bind(column(rows, |row| row.start_record.name()))
             .bind(column(rows, |row| row.start_record.data()))
-            .bind(column(rows, |row| row.start_record.window))
+            .bind(column(rows, |row| row.start_record.is_once))
+            .bind(Self::any_needs_sync(rows))
     }
 
     fn outputs(rows: &[Self], found: &[PgRow]) -> Vec<Option<Self::Output>> {

@@ -30,7 +30,8 @@ pub(crate) async fn claim(
     priority: Priority,
     since: Instant,
 ) -> Result<ClaimOutcome, StoreError> {
-    let call = store.call(Kind::Claim).with_priority(priority, since);
+    let kind = if request.needs_sync { Kind::Claim } else { Kind::UnsyncedClaim };
+    let call = store.call(kind).with_priority(priority, since);
     let mut values = Values::of(store, request);
     for attempt in 1..=ATTEMPTS {
         let found = match call.send(Statement::Claim, |query| values.bind(claims::CLAIM, query)).await {
@@ -210,7 +211,8 @@ impl<'a> Values<'a> {
             Parameter::Name => query.bind(id.name()),
             Parameter::Point => query.bind(self.start_record.name()),
             Parameter::Journal => query.bind(self.start_record.data()),
-            Parameter::Window => query.bind(self.start_record.window),
+            Parameter::IsOnce => query.bind(self.start_record.is_once),
+            Parameter::NeedsSync => query.bind(self.request.needs_sync),
             Parameter::SeenOperation => {
                 query.bind(self.seen.map(|seen| Uuid::from_bytes(seen.operation.to_bytes())))
             }

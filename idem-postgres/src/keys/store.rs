@@ -115,6 +115,12 @@ impl KeyStore for Unencrypted {
         }
     }
 
+    /// While a standby is away, a synced claim keeps requests from committing start records that no call follows.
+    /// On Citus, the record is committed by a worker, which does not get the coordinator's settings.
+    fn takes_unsynced_claims(&self) -> bool {
+        self.connections.server().standby.is_confirming() && !self.connections.citus().is_distributed()
+    }
+
     fn takes_start_records(&self) -> bool {
         true
     }

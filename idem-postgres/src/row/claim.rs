@@ -7,7 +7,7 @@ use idem_core::{
 };
 use sqlx::postgres::PgRow;
 
-use crate::connection::{Columns, Connections, micros};
+use crate::connection::{Columns, Connections};
 
 /// What the first statement of a claim has found.
 pub(crate) enum Found {
@@ -28,23 +28,22 @@ pub(crate) enum Write {
     Take,
 }
 
-/// The start record of the first effect, if the claim commits one with the new record.
+/// The first checkpoint of a handler, if the claim commits one with the new record.
 #[derive(Default)]
 pub(crate) struct StartRecord {
     pub(crate) point: Option<RecoveryPoint>,
-    /// The effect's window in microseconds. It is negative if the work may always be repeated.
-    pub(crate) window: Option<i64>,
+    /// No later run may repeat the handler.
+    pub(crate) is_once: bool,
 }
 
 impl StartRecord {
     pub(crate) fn of(connections: &Connections, request: &ClaimRequest) -> Self {
         match request.start_record.clone() {
-            Some((point, Repeat::Until(window))) => Self { point: Some(point), window: Some(micros(window)) },
-            Some((point, Repeat::Always)) => Self { point: Some(point), window: Some(-1) },
+            Some((point, Repeat::Always)) => Self { point: Some(point), is_once: false },
             // While a synchronous standby is away, claims are committed and not confirmed. With the start
-            // record of an at-most-once effect, each such claim would end in doubt.
+            // record of an at-most-once handler, each such claim would end in doubt.
             Some((point, Repeat::Never)) if !connections.server().standby.is_synchronous() => {
-                Self { point: Some(point), window: None }
+                Self { point: Some(point), is_once: true }
             }
             _ => Self::default(),
         }

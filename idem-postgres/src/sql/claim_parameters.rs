@@ -19,12 +19,14 @@ pub(crate) enum Parameter {
     Request,
     /// The operation's name in logs.
     Name,
-    /// The name of the first effect's start record.
+    /// The name of the handler's start record.
     Point,
     /// The data of that start record.
     Journal,
-    /// The window of that start record.
-    Window,
+    /// Whether that start record forbids a repeat.
+    IsOnce,
+    /// Whether the commit of a new record has to wait for the disk and the standbys.
+    NeedsSync,
     /// The operation that the first statement has found.
     SeenOperation,
     /// The fencing token that it has found.
@@ -46,7 +48,8 @@ pub(super) struct Placeholders {
     pub(super) name: String,
     pub(super) point: String,
     pub(super) journal: String,
-    pub(super) window: String,
+    pub(super) is_once: String,
+    pub(super) needs_sync: String,
     pub(super) seen_operation: String,
     pub(super) seen_token: String,
 }
@@ -72,7 +75,8 @@ impl Placeholders {
             name: of(Parameter::Name),
             point: of(Parameter::Point),
             journal: of(Parameter::Journal),
-            window: of(Parameter::Window),
+            is_once: of(Parameter::IsOnce),
+            needs_sync: of(Parameter::NeedsSync),
             seen_operation: of(Parameter::SeenOperation),
             seen_token: of(Parameter::SeenToken),
         }

@@ -77,10 +77,10 @@ pub(super) struct NewOperation {
     data: String,
     /// The operation's name in logs.
     name: String,
-    /// The name, the data and the window of the first effect's start record, or nulls.
+    /// The name and the data of the handler's start record, or nulls, and whether it forbids a repeat.
     point: String,
     journal: String,
-    window: String,
+    is_once: String,
 }
 
 impl NewOperation {
@@ -100,12 +100,12 @@ impl NewOperation {
             name: placeholders.name,
             point: format!("{}::text", placeholders.point),
             journal: placeholders.journal,
-            window: placeholders.window,
+            is_once: placeholders.is_once,
         }
     }
 
     /// The values of one call in a batch, which are the columns of `row`. The column `new` is the operation's
-    /// id, `print` is the fingerprint, and `span` is the window.
+    /// id, and `print` is the fingerprint.
     pub(super) fn in_row(row: &str, attempt_column: &str) -> Self {
         let column = |name: &str| format!("{row}.{name}");
         Self {
@@ -121,13 +121,12 @@ impl NewOperation {
             name: column("name"),
             point: column("point"),
             journal: column("journal"),
-            window: column("span"),
+            is_once: column("is_once"),
         }
     }
 }
 
-/// Begins an operation, unless the key has a record: the primary key decides which insert wins. An effect
-/// whose start record comes without a window is never repeated, and a negative window has no end. `rows` makes
+/// Begins an operation, unless the key has a record: the primary key decides which insert wins. `rows` makes
 /// a `SELECT` or `VALUES` of the list of values.
 pub(super) fn begin(
     table: &str,
@@ -148,12 +147,12 @@ pub(super) fn begin(
         name,
         point,
         journal,
-        window,
+        is_once,
     } = new;
     let rows = rows(format!(
         "{scope}, {key}, {operation}, {attempt}, 1, {fingerprint}, 'in_progress', 1, num_nonnulls({point}),
     {now}, {now} + {lease} * interval '1 microsecond',
-    CASE WHEN {point} IS NULL OR {window} < 0 THEN 'infinity' ELSE coalesce({now} + {window} * interval '1 microsecond', '-infinity') END,
+    CASE WHEN {is_once} THEN '-infinity'::timestamptz ELSE 'infinity' END,
     {now}, {now} + ({lease} + {retention}) * interval '1 microsecond', {route}, {data}, {name}, {point}, {journal}"
     ));
     format!(

@@ -171,10 +171,9 @@ async fn a_transaction_has_the_idle_limit_and_its_own_lock_timeout() {
 async fn a_new_record_takes_its_first_mark() {
     let (rig, point) = (Rig::new(by()).await, RecoveryPoint::new(1, "here", "data").unwrap());
     for scope in ["alone", "grouped"] {
-        for (key, repeat, until) in [
-            ("once", Repeat::Never, "'-infinity'"),
-            ("keyed", Repeat::Until(HOUR * 6), "created_at + interval '6 hours'"),
-        ] {
+        for (key, repeat, until) in
+            [("once", Repeat::Never, "'-infinity'"), ("always", Repeat::Always, "'infinity'")]
+        {
             let mut request = asks(scope, key);
             request.start_record = Some((point.clone(), repeat));
             assert_eq!(take(&rig.store, &request).await.point(), Some(&point));

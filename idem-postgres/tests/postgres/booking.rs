@@ -134,11 +134,7 @@ async fn a_claim_whose_commit_hangs_leaves_no_doubt() {
             Ok::<_, BoxError>(answer())
         };
         let policy = policy().settle_within(Duration::from_secs(3));
-        engine
-            .prepare(key(), print(1), &policy)
-            .first_effect("handler", Effect::at_most_once())
-            .run(work)
-            .await
+        engine.prepare(key(), print(1), &policy).at_most_once().run(work).await
     };
     let engine = Engine::new(rig.store.clone());
     assert!(is_refused(&refund(&engine).await));

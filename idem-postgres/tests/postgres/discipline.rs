@@ -14,6 +14,7 @@ mod positions;
 mod recovery;
 mod reindex;
 mod reliances;
+mod standby_away;
 mod standbys;
 mod tls;
 

@@ -3,15 +3,16 @@
 use std::{future::pending, process::Command, sync::Arc, time::Duration};
 
 use idem_core::{
-    BoxError, Effect, Engine, Operation, Policy, StoredResponse,
+    BoxError, Effect, Engine, Job, KeyStore as _, Operation, Policy, StoredResponse,
     admin::Admin as _,
     engine::{Answer, Completed},
+    store::Origin,
 };
 use idem_postgres::PostgresStore;
-use idem_test_support::{Postgres, elapse};
+use idem_test_support::{Fault, Postgres, Proxy, elapse, postgres};
 use tokio::sync::oneshot;
 
-use crate::rig::{LEASE, Rig, id, patient, print};
+use crate::rig::{LEASE, RETENTION, Rig, asks, claimed, id, patient, pool_to, print};
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 
@@ -82,6 +83,124 @@ async fn a_deferred_result_and_the_answer_are_one_write() {
         end(store, op).await
     });
     assert_eq!(commits.await, ["in_progress 0 on", "in_progress 1 keyed on", "completed 2 keyed on"]);
+}
+
+#[tokio::test]
+async fn a_new_claim_of_a_job_waits_for_no_disk_and_its_first_call_does() {
+    for is_grouped in [false, true] {
+        let rig = Rig::new().await;
+        drop(rig.take(&id("the first claim of a process waits")).await);
+        rig.sql(WATCH).await;
+        if is_grouped {
+            rig.store.always_group();
+        }
+        let engine = Engine::new(rig.store.clone());
+        let commits_of = async |name: &'static str, effect: Effect, key: &str| {
+            let work = async move |mut op: Operation, (): ()| {
+                Ok(op.effect("call", effect, async |_| Ok(())).await?)
+            };
+            Job::new(&engine, name, work).run(key, ()).await.unwrap();
+            let first = sqlx::query_scalar("SELECT what FROM commits ORDER BY n LIMIT 2");
+            let first: Vec<String> = first.fetch_all(&rig.direct).await.unwrap();
+            rig.sql("DELETE FROM commits").await;
+            first
+        };
+        for key in ["a", "b"] {
+            assert_eq!(commits_of("keyed", KEYED, key).await, ["in_progress 0 off", "in_progress 1 call on"]);
+        }
+        for (name, effect) in [("once", Effect::at_most_once()), ("again", Effect::repeatable())] {
+            assert_eq!(
+                commits_of(name, effect, "a").await,
+                ["in_progress 0 off", "in_progress 1 settled on"]
+            );
+            assert_eq!(commits_of(name, effect, "b").await, ["in_progress 0 on", "in_progress 1 call on"]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_takeover_and_a_replaced_record_wait_for_the_disk_in_spite_of_the_hint() {
+    for is_grouped in [false, true] {
+        let rig = Rig::new().await;
+        rig.sql(WATCH).await;
+        if is_grouped {
+            rig.store.always_group();
+        }
+        let claim = async || {
+            let mut request = asks(&id("k"));
+            request.needs_sync = false;
+            claimed(rig.store.claim(&request).await)
+        };
+        rig.store.renew(&claim().await, Duration::ZERO).await.unwrap();
+        rig.store.release(&claim().await, Duration::ZERO).await.unwrap();
+        assert_eq!(claim().await.origin(), Origin::Expired);
+        let settings = sqlx::query_scalar("SELECT split_part(what, ' ', 3) FROM commits ORDER BY n");
+        let settings: Vec<String> = settings.fetch_all(&rig.direct).await.unwrap();
+        assert_eq!(settings, ["off", "on", "on", "on", "on"]);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_waits_for_the_disk_if_one_of_its_claims_needs_that() {
+    let rig = Rig::new().await;
+    rig.sql(WATCH).await;
+    rig.store.always_group();
+    let (mut unsynced, synced) = (asks(&id("a")), asks(&id("b")));
+    unsynced.needs_sync = false;
+    let (first, second) = tokio::join!(rig.store.claim(&unsynced), rig.store.claim(&synced));
+    assert!(first.is_ok() && second.is_ok());
+    assert_eq!(rig.count("SELECT count(DISTINCT xmin::text) FROM idempotency_key").await, 1);
+    assert_eq!(rig.count("SELECT count(*) FROM commits WHERE what = 'in_progress 0 on'").await, 2);
+}
+
+#[tokio::test]
+async fn a_fallback_after_a_claim_that_could_not_be_synced_is_resumed() {
+    for effect in [Effect::at_most_once(), Effect::repeatable()] {
+        let rig = Rig::new().await;
+        drop(rig.take(&id("the first claim of a process waits")).await);
+        rig.sql(
+            "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+             CREATE TRIGGER refuse BEFORE UPDATE ON idempotency_key FOR EACH ROW WHEN (NEW.checkpoint = 1)
+               EXECUTE FUNCTION refuse()",
+        )
+        .await;
+        let work = async move |mut op: Operation, (): ()| {
+            let first =
+                op.effect::<(), _, _>("first", effect, async |_| Err(idem_core::Fault::not_done("busy")));
+            assert_eq!(first.await.unwrap_err().kind(), idem_core::error::ErrorKind::EffectNotDone);
+            op.effect("fallback", KEYED, async |_| Ok(())).await?;
+            if op.fence().token == 1 { Err("the first run fails".into()) } else { Ok(()) }
+        };
+        let policy = Policy::default().settle_within(Duration::from_secs(2));
+        let job = Job::new(&Engine::new(rig.store.clone()), "pay", work).policy(policy);
+        assert!(job.run("k", ()).await.unwrap_err().to_string().contains("the first run fails"));
+        job.run("k", ()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_owner_of_a_lost_claim_gives_the_worker_no_key_that_a_retry_has_ended() {
+    for retention in [Duration::ZERO, RETENTION] {
+        let (rig, proxy) = (Rig::new().await, Proxy::to(postgres().addr()).await);
+        let store = PostgresStore::with(pool_to(proxy.options(&rig.database), 4), patient()).await.unwrap();
+        drop(claimed(store.claim(&asks(&id("the first claim of a process waits"))).await));
+        let (engine, held) = (Engine::new(store.clone()), proxy.next(|sql| sql == "COMMIT", Fault::Hold));
+        let prepared = engine.prepare(id("k"), print(1), &Policy::default()).resumable();
+        let crash = async {
+            held.struck().await;
+            rig.sql(
+                "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+                 WHERE datname = current_database() AND state = 'idle in transaction';
+                 DELETE FROM idempotency_key WHERE key = 'k'",
+            )
+            .await;
+            rig.store.release(&rig.take(&id("k")).await, retention).await.unwrap();
+            held.release().await;
+        };
+        let (ran, ()) = tokio::join!(prepared.run(move |op| end(store, op)), crash);
+        assert!(matches!(ran, Ok(Answer::InProgress { .. })), "{ran:?}");
+        assert_eq!(rig.record(&id("k")).await.unwrap().state.name(), "failed");
+    }
 }
 
 /// Charges, and kills the server. Its writer of the log is stopped first, so the result is always lost.

@@ -9,7 +9,6 @@
 
 mod checkpoints;
 mod files;
-mod first_effect;
 mod harness;
 mod journals;
 mod kills;

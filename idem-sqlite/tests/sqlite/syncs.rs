@@ -1,10 +1,16 @@
 //! Which commits wait for the disk.
 
-use idem_core::{Effect, Operation, StoredResponse, engine::Answer};
+use std::time::Duration;
+
+use idem_core::{
+    Effect, Engine, Job, KeyStore as _, Operation, StoredResponse,
+    engine::Answer,
+    store::{ClaimOutcome, Origin},
+};
 use idem_sqlite::SqliteStore;
 use tokio::task::JoinSet;
 
-use crate::rig::{HOUR, Rig, run};
+use crate::rig::{HOUR, Rig, request, run};
 
 /// Notes each write of a record with the setting of its commit.
 pub(crate) const WATCH: &str = "
@@ -62,4 +68,43 @@ async fn a_deferred_result_keeps_its_commit_and_waits_for_the_disk() {
     };
     assert!(matches!(run(rig.store.clone(), "k", work).await, Ok(Answer::Executed(_))));
     assert_eq!((rig.count("commits").await, rig.count("commits WHERE is_synced").await), (4, 4));
+}
+
+async fn take_commits(rig: &Rig) -> Vec<bool> {
+    let commits = sqlx::query_scalar("SELECT is_synced FROM commits ORDER BY rowid");
+    let commits = commits.fetch_all(rig.store.pool()).await.unwrap();
+    rig.sql("DELETE FROM commits").await;
+    commits
+}
+
+#[tokio::test]
+async fn a_new_claim_of_a_job_waits_for_no_disk_and_its_first_call_does() {
+    let rig = Rig::new().await;
+    rig.sql(WATCH).await;
+    let engine = Engine::new(rig.store.clone());
+    let commits_of = async |name: &'static str, effect: Effect, key: &str| {
+        let work =
+            async move |mut op: Operation, (): ()| Ok(op.effect("call", effect, async |_| Ok(())).await?);
+        Job::new(&engine, name, work).run(key, ()).await.unwrap();
+        take_commits(&rig).await
+    };
+    assert_eq!(commits_of("keyed", Effect::keyed(HOUR), "a").await, [false, true, false, true]);
+    assert_eq!(commits_of("again", Effect::repeatable(), "a").await, [false, true, true, true]);
+    assert_eq!(commits_of("again", Effect::repeatable(), "b").await, [true, true, true]);
+}
+
+#[tokio::test]
+async fn a_takeover_and_a_replaced_record_wait_for_the_disk_in_spite_of_the_hint() {
+    let rig = Rig::new().await;
+    rig.sql(WATCH).await;
+    let claim = async || {
+        let mut request = request("k");
+        request.needs_sync = false;
+        let Ok(ClaimOutcome::Claimed(claim)) = rig.store.claim(&request).await else { panic!("it is free") };
+        claim
+    };
+    rig.store.renew(&claim().await, Duration::ZERO).await.unwrap();
+    rig.store.release(&claim().await, Duration::ZERO).await.unwrap();
+    assert_eq!(claim().await.origin(), Origin::Expired);
+    assert_eq!(take_commits(&rig).await, [false, true, true, true, true]);
 }

@@ -10,7 +10,6 @@
 mod accounts;
 mod actix;
 mod club;
-mod first_effect;
 mod late_results;
 mod log;
 mod mistakes;

@@ -14,9 +14,6 @@ impl Judge {
     /// After the calm time, in which only worker and broker have acted.
     pub(crate) fn without_people(&mut self, facts: &mut Facts, backlog: &Backlog, releases: &[Release]) {
         for (&key, &open) in &backlog.0 {
-            if open.is_blocked && self.keeps_start_record(facts, key) {
-                self.blocked_by_claim.push(key);
-            }
             if !self.has_cause_to_wait(facts, key, open, releases) {
                 let words = format!("is still {open:?}, although nothing in its story keeps it from ending");
                 self.record(facts, key, vec![(Symptom::WaitsWithoutCause, words)]);
@@ -79,20 +76,10 @@ impl Judge {
         let is_too_old = facts.now.saturating_sub(history.first_sent) > DAY && !has_charge;
         let purchase = &self.story.purchases[key.purchase];
         fails_for_good.iter().any(|it| history.met.has(*it))
-            || self.keeps_start_record(facts, key)
             || history.is_stopped
             || history.deaths >= super::DEATHS
             || is_too_old
             || may_take_another_path(&purchase.program)
-    }
-
-    /// Its claim has a start record, but it begins with a value, and has died before it reached any effect. So
-    /// the start record may never have been withdrawn: docs/guides/commits.md.
-    fn keeps_start_record(&self, facts: &Facts, key: Key) -> bool {
-        let history = &facts.keys[&key];
-        let has_died = history.met.has(F::Kills) || history.met.has(F::Freezes);
-        let begins_with_value = self.story.purchases[key.purchase].is_large;
-        history.has_claimed_start_record && begins_with_value && has_died && history.asked.is_empty()
     }
 
     /// Only the broker continues a consumer's operation, and only if a run can end: docs/guides/jobs.md.

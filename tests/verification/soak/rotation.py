@@ -40,16 +40,13 @@ class Rotation(Soak):
         return True
 
     async def roll(self, keyring: str) -> None:
-        """One server is killed, so that the other keyring has to resume its operations and jobs.
-
-        The first deploy also brings `first_effect`, so servers with and without it meet.
-        """
+        """One server is killed, so that the other keyring has to resume its operations and jobs."""
         if not await self.is_accepted(keyring):
             raise RuntimeError(f"`idem check` refuses the deploy {self.counts['deploys'] + 1}")
         await self.hold_fees()
         for server in self.servers:
             self.note(f"{server.log.stem} gets the next keyring")
-            server.environment = {"IDEM_KEYRING": keyring, "SOAK_FIRST_EFFECT": "1"}
+            server.environment = {"IDEM_KEYRING": keyring}
             await (server.restart(signal.SIGKILL) if server is self.servers[0] else self.deploy(server))
             await self.reach(min(self.begun + self.operations // 25, self.operations))
         self.counts["deploys"] += 1

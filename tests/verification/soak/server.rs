@@ -2,8 +2,7 @@
 //!
 //! Without arguments it is the provider. A server takes the URL of its database, the provider's port and the
 //! retention in seconds, and prints each message that it publishes. With `SOAK_ROLLED_BACK` it does not wrap
-//! `/charges`, and with `SOAK_DEFAULT_TIMES` it keeps the library's lease, grace and passes. With
-//! `SOAK_FIRST_EFFECT` the claim of a charge carries its start record.
+//! `/charges`, and with `SOAK_DEFAULT_TIMES` it keeps the library's lease, grace and passes.
 
 #![expect(clippy::print_stdout, reason = "the driver reads it")]
 #![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]
@@ -35,7 +34,6 @@ mod sqlite {
         use idem::sqlite::Settings;
 
         let settings = crate::keyring()?.into_iter().fold(Settings::new(), Settings::keyring);
-        let settings = if crate::has_first_effect() { settings.first_effect_with_claim() } else { settings };
         Ok(Store::with(url.parse()?, settings).await?)
     }
 }
@@ -48,10 +46,6 @@ use tokio::net::TcpListener;
 
 fn keyring() -> Result<Option<Keyring>, BoxError> {
     Ok(std::env::var_os("IDEM_KEYRING").map(|_| Keyring::from_env()).transpose()?)
-}
-
-fn has_first_effect() -> bool {
-    std::env::var_os("SOAK_FIRST_EFFECT").is_some()
 }
 
 async fn listen() -> Result<TcpListener, BoxError> {

@@ -229,9 +229,6 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
     let charges = if std::env::var_os("SOAK_ROLLED_BACK").is_some() {
         // The plain handler charges on each call, so the ledger shows if a worker has reached it.
         Router::new().route("/charges", post(pay_out))
-    } else if crate::has_first_effect() {
-        service
-            .route("POST /charges", idem.resumable(charge).first_effect("charge", Effect::keyed(retention)))
     } else {
         service.route("POST /charges", idem.resumable(charge))
     };

@@ -401,7 +401,7 @@ class Soak:
         """No process was frozen, and the worker has caught up."""
         for server in self.servers:
             said: str = server.log.read_text()
-            for alarm in ("is held back", "`first_effect`", "has returned a result"):
+            for alarm in ("is held back", "has returned a result"):
                 if alarm in said:
                     raise RuntimeError(f"{server.log.stem} has logged a false alarm: {alarm}")
         check: list[object] = [self.store.idem, "--database", self.store.url, "--check", "--overdue=0s"]

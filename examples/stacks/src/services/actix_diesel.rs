@@ -45,7 +45,7 @@ pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), B
     drop(shop.store.transaction_with(Diesel::begin(&pool)).await?);
     let mut service = Service::new(&shop.engine, &shop.store, (shop.clone(), pool));
     let idem = Idempotency::for_account::<Account>(shop.engine);
-    let charges = service.route("POST /charges", idem.resumable(charge).first_effect("charge", KEYED));
+    let charges = service.route("POST /charges", idem.resumable(charge));
     // Another program publishes the events.
     let running = service.without_relay().start();
     let server = HttpServer::new(move || {

@@ -13,7 +13,7 @@ use crate::{
         Progress, Run, Stage,
         write_retry::{catch_panic, claim_until_known},
     },
-    store::ClaimOutcome,
+    store::{Claim, ClaimOutcome, Origin},
     verdict::Objection,
 };
 
@@ -75,9 +75,7 @@ impl Run {
                 Ok(Outcome::StillOwned(claim.checkpoint()))
             }
             Ok((ClaimOutcome::Claimed(other), _)) => {
-                // The old operation is gone, and this claim began a new one without a run. If the release
-                // fails, the lease ends.
-                let _ = timeout(within, catch_panic("renew", self.store.renew(&other, Duration::ZERO))).await;
+                self.give_back(&other, progress.unsynced_claim.is_some()).await;
                 Err(self.lost_in_transaction(progress))
             }
             Ok((
@@ -95,6 +93,22 @@ impl Run {
                     .reported())
             }
         }
+    }
+
+    /// Ends a claim that has no run, because the repeat of this run's claim has found its operation gone.
+    ///
+    /// After a lost unsynced claim, this run has done nothing, and a retry may have told the client so. A free or
+    /// failed key then has to stay so, or the worker would carry the request out.
+    async fn give_back(&self, other: &Claim, was_unsynced: bool) {
+        let end = match other.origin() {
+            Origin::New | Origin::Expired if was_unsynced => self.store.release(other, Duration::ZERO),
+            Origin::Retried if was_unsynced => self.store.release(other, self.policy.retention_span()),
+            Origin::New | Origin::Expired | Origin::Retried | Origin::TakenOver | Origin::Reissued => {
+                self.store.renew(other, Duration::ZERO)
+            }
+        };
+        // If this fails, the lease ends by itself.
+        let _ = timeout(self.policy.settle_within, catch_panic("release", end)).await;
     }
 
     pub(super) fn lost_in_transaction(&self, progress: &mut Progress) -> Error {

@@ -48,7 +48,10 @@ impl Checkout {
                 rows = self.exchange(bind(sqlx::query(text.clone())), deadline).await?;
             }
         }
-        if let Some(row) = rows.first().filter(|_| kind.needs_standby()) {
+        // Only new records are exempt. Any other row, such as that of a replay, is confirmed.
+        let is_new = |row: &PgRow| row.try_get::<&str, _>("judged").is_ok_and(|judged| judged == "new");
+        let is_exempt = kind == Kind::UnsyncedClaim && rows.iter().all(is_new);
+        if let Some(row) = rows.first().filter(|_| kind.needs_standby() && !is_exempt) {
             if row.columns().iter().any(|column| column.name() == "started") {
                 origin.started = Backend::of(row).map_err(after_sending)?.started;
             }

@@ -33,6 +33,7 @@ impl Server {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let confirmed = self.standby.confirm(connection, origin, sharing, self.is_direct(), deadline).await;
+        self.standby.set_confirming(confirmed.is_ok());
         // Connections to a pooler outlive a server, so nothing else may reveal the new primary.
         if let Err(Unconfirmed::OtherServer { started }) = confirmed {
             self.note_primary(started);
@@ -47,6 +48,7 @@ impl Server {
         held: &mut (impl DerefMut<Target = PgConnection> + Send),
         started: i64,
     ) {
+        self.standby.set_confirming(false);
         let over = async {
             loop {
                 if let Probe::Primary(state) = self.probe_after(self.reply_timeout()).await

@@ -120,6 +120,8 @@ pub(crate) struct Standby {
     is_named: AtomicBool,
     /// Whether the store's commits wait for named standbys, and its role may confirm them.
     is_awaited: AtomicBool,
+    /// Whether the last commit that waited was confirmed, or needed no confirmation.
+    is_confirming: AtomicBool,
     /// The durations in microseconds of the last confirmation that counted as quick, and of the longest that
     /// can.
     usual: AtomicI64,
@@ -133,7 +135,15 @@ impl Standby {
         let longest = micros(call_timeout / 10);
         let queue = Queue::new(call_timeout);
         let positions = Positions::default();
-        Self { is_named: false.into(), is_awaited: true.into(), usual: 0.into(), longest, positions, queue }
+        Self {
+            is_named: false.into(),
+            is_awaited: true.into(),
+            is_confirming: false.into(),
+            usual: 0.into(),
+            longest,
+            positions,
+            queue,
+        }
     }
 
     /// Learns from a row that has the column [`STANDBYS`](crate::sql::STANDBYS).
@@ -145,6 +155,15 @@ impl Standby {
 
     pub(crate) fn set_awaited(&self, is_awaited: bool) {
         self.is_awaited.store(is_awaited, Relaxed);
+    }
+
+    pub(crate) fn set_confirming(&self, is_confirming: bool) {
+        self.is_confirming.store(is_confirming, Relaxed);
+    }
+
+    /// Returns `false` too if the store would not notice that named standbys are away.
+    pub(crate) fn is_confirming(&self) -> bool {
+        self.is_confirming.load(Relaxed) && (self.is_awaited.load(Relaxed) || !self.is_named.load(Relaxed))
     }
 
     pub(crate) fn is_synchronous(&self) -> bool {

@@ -44,6 +44,7 @@ macro_rules! kinds {
 kinds! {
     // kind            label                  priority   needs a standby
     Claim              "claim"                Normal     true
+    UnsyncedClaim      "claim"                Normal     true
     Look               "look"                 Normal     true
     Renew              "renew"                Completion false
     Checkpoint         "checkpoint"           Checkpoint true

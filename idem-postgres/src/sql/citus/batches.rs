@@ -16,7 +16,7 @@ const SCOPE: &str = "($1::text[])[1]";
 /// on the Citus worker, and its lock timeout lasts for the insert that follows in the same transaction.
 ///
 /// `new` is the id of a new operation, and `print` is the caller's fingerprint. `route` and `data` are the
-/// stored request, and `point` and `journal` are the name and the data of the first effect's start record.
+/// stored request, and `point` and `journal` are the name and the data of the handler's start record.
 /// `judged` is the class of the record, such as `new` or `completed`.
 ///
 /// A Citus worker lacks the planner settings of the store's connections, and may take a large scope for a
@@ -25,8 +25,8 @@ pub(super) fn claims(table: &str) -> String {
     let begin = rules::begin(table, "f.now", rules::NewOperation::in_row("r", "attempt"), |values| {
         format!("SELECT {values}
   FROM f JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[],
-      $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bigint[]) WITH ORDINALITY
-    AS r (scope, key, new, attempt, print, lease, retention, route, data, is_claim, name, point, journal, span, n) USING (n)
+      $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bool[]) WITH ORDINALITY
+    AS r (scope, key, new, attempt, print, lease, retention, route, data, is_claim, name, point, journal, is_once, n) USING (n)
   WHERE f.is_free AND r.is_claim ORDER BY r.key COLLATE \"C\"")
     });
     let judge = rules::judge("r.attempt", "ARRAY[r.print]");

@@ -67,5 +67,12 @@ pub(super) async fn each_write_of_a_record_waits_for_the_disk() {
         wrote("another claim").await;
         store.complete(&claim, &answer(), RETENTION).await.unwrap();
         wrote("a response").await;
+
+        let mut unsynced = asks(&id(&format!("{session} 3")));
+        unsynced.needs_sync = false;
+        drop(claimed(store.claim(&unsynced).await));
+        let noted = sqlx::query_scalar("DELETE FROM commits RETURNING setting").fetch_all(&rig.direct);
+        let noted: Vec<String> = noted.await.unwrap();
+        assert_eq!(noted, ["off"], "a claim with the hint");
     }
 }

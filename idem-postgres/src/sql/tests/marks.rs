@@ -1,18 +1,18 @@
-//! A claim that carries the start record of the first effect.
+//! A claim that carries the start record of its handler.
 
 use idem_core::{
     KeyStore as _,
     store::{Repeat, RepeatUntil},
 };
 
-use super::rig::{LEASE, RETENTION, Rig, asks, claimed, id, point};
+use super::rig::{LEASE, Rig, asks, claimed, id, point};
 
 #[tokio::test]
 pub(super) async fn only_a_new_record_gets_the_mark_of_its_claim() {
     let rig = Rig::new().await;
     for way in ["alone", "grouped"] {
         for (name, repeat) in
-            [("keyed", Some(Repeat::Until(RETENTION))), ("never", Some(Repeat::Never)), ("none", None)]
+            [("always", Some(Repeat::Always)), ("never", Some(Repeat::Never)), ("none", None)]
         {
             let mut request = asks(&id(&format!("{way}-{name}")));
             request.start_record = repeat.map(|repeat| (point(1), repeat));
@@ -20,7 +20,7 @@ pub(super) async fn only_a_new_record_gets_the_mark_of_its_claim() {
             let record = rig.record(&request.id).await.unwrap();
             let expected = match repeat {
                 Some(Repeat::Never) => (1, Some(point(1)), RepeatUntil::Never),
-                Some(_) => (1, Some(point(1)), RepeatUntil::At(record.created_at + RETENTION)),
+                Some(_) => (1, Some(point(1)), RepeatUntil::Always),
                 None => (0, None, RepeatUntil::Always),
             };
             assert_eq!(

@@ -222,7 +222,7 @@ INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, f
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
   VALUES ($1, $2, gen_random_uuid(), $3, 1, $4, 'in_progress', 1, num_nonnulls($12::text),
     statement_timestamp(), statement_timestamp() + $6 * interval '1 microsecond',
-    CASE WHEN $12::text IS NULL OR $14 < 0 THEN 'infinity' ELSE coalesce(statement_timestamp() + $14 * interval '1 microsecond', '-infinity') END,
+    CASE WHEN $14 THEN '-infinity'::timestamptz ELSE 'infinity' END,
     statement_timestamp(), statement_timestamp() + ($6 + $7) * interval '1 microsecond', $9, $10, $11, $12::text, $13)
   ON CONFLICT (scope, key) DO NOTHING
 RETURNING CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged, operation, token, fingerprint
@@ -352,11 +352,11 @@ ins AS (
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
   SELECT r.scope, r.key, r.new, r.attempt, 1, r.print, 'in_progress', 1, num_nonnulls(r.point),
     f.now, f.now + r.lease * interval '1 microsecond',
-    CASE WHEN r.point IS NULL OR r.span < 0 THEN 'infinity' ELSE coalesce(f.now + r.span * interval '1 microsecond', '-infinity') END,
+    CASE WHEN r.is_once THEN '-infinity'::timestamptz ELSE 'infinity' END,
     f.now, f.now + (r.lease + r.retention) * interval '1 microsecond', r.route, r.data, r.name, r.point, r.journal
   FROM f JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[],
-      $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bigint[]) WITH ORDINALITY
-    AS r (scope, key, new, attempt, print, lease, retention, route, data, is_claim, name, point, journal, span, n) USING (n)
+      $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bool[]) WITH ORDINALITY
+    AS r (scope, key, new, attempt, print, lease, retention, route, data, is_claim, name, point, journal, is_once, n) USING (n)
   WHERE f.is_free AND r.is_claim ORDER BY r.key COLLATE "C"
   ON CONFLICT (scope, key) DO NOTHING
   RETURNING attempt, operation, token, fingerprint, checkpoint)
@@ -773,13 +773,13 @@ SELECT count(*) AS swept FROM d
 ;
 
 -- claim
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $8, true) AS lock_timeout, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END, clock_timestamp() AS now),
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $8, true) AS lock_timeout, CASE WHEN NOT $15 THEN set_config('synchronous_commit', 'off', true) ELSE CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END END, clock_timestamp() AS now),
 ins AS (
   INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
   SELECT $1, $2, gen_random_uuid(), $3, 1, $4, 'in_progress', 1, num_nonnulls($12::text),
     now, now + $6 * interval '1 microsecond',
-    CASE WHEN $12::text IS NULL OR $14 < 0 THEN 'infinity' ELSE coalesce(now + $14 * interval '1 microsecond', '-infinity') END,
+    CASE WHEN $14 THEN '-infinity'::timestamptz ELSE 'infinity' END,
     now, now + ($6 + $7) * interval '1 microsecond', $9, $10, $11, $12::text, $13
   FROM t WHERE lock_timeout IS NOT NULL
   ON CONFLICT (scope, key) DO NOTHING
@@ -1201,12 +1201,12 @@ RETURNING r.n, (SELECT CASE WHEN NOT $10 THEN set_config('synchronous_commit', '
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
 f AS MATERIALIZED (
   SELECT r.n, r.is_claim, r.scope, r.key, r.new, r.attempt AS by, r.fingerprint AS print, r.lease, r.retention, r.route, r.data, r.name,
-    r.point, r.journal, r.span,
+    r.point, r.journal, r.is_once,
     k.status, k.operation, k.attempt, k.token, k.fingerprint, k.lease_until, k.repeat_until, k.expires_at,
     k.response_code, k.response_headers, k.response_body
   FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[], $9::bytea[], $10::bool[],
-      $11::text[], $12::text[], $13::bytea[], $14::bigint[])
-    WITH ORDINALITY AS r (scope, key, new, attempt, fingerprint, lease, retention, route, data, is_claim, name, point, journal, span, n)
+      $11::text[], $12::text[], $13::bytea[], $14::bool[])
+    WITH ORDINALITY AS r (scope, key, new, attempt, fingerprint, lease, retention, route, data, is_claim, name, point, journal, is_once, n)
   LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
   WHERE t.lock_timeout IS NOT NULL),
 ins AS (
@@ -1214,12 +1214,12 @@ ins AS (
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
   SELECT f.scope, f.key, f.new, f.by, 1, f.print, 'in_progress', 1, num_nonnulls(f.point),
     t.now, t.now + f.lease * interval '1 microsecond',
-    CASE WHEN f.point IS NULL OR f.span < 0 THEN 'infinity' ELSE coalesce(t.now + f.span * interval '1 microsecond', '-infinity') END,
+    CASE WHEN f.is_once THEN '-infinity'::timestamptz ELSE 'infinity' END,
     t.now, t.now + (f.lease + f.retention) * interval '1 microsecond', f.route, f.data, f.name, f.point, f.journal
   FROM f, t WHERE f.status IS NULL AND f.is_claim
   ORDER BY f.scope COLLATE "C", f.key COLLATE "C"
   ON CONFLICT (scope, key) DO NOTHING
-  RETURNING attempt, operation, token, fingerprint, checkpoint, (SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END))
+  RETURNING attempt, operation, token, fingerprint, checkpoint, (SELECT CASE WHEN NOT $15 THEN set_config('synchronous_commit', 'off', true) ELSE CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END END))
 SELECT NULL::bigint AS n, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged,
   operation, token, fingerprint, NULL::smallint AS response_code,
   NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,

@@ -1,9 +1,9 @@
 -- The forms for Citus that are written apart from the local ones. Plain Postgres runs them too.
 
-PREPARE it (text, text, uuid, bytea, bytea[], bigint, bigint, text, text, bytea, text, text, bytea, bigint) AS citus_claim otherwise;
+PREPARE it (text, text, uuid, bytea, bytea[], bigint, bigint, text, text, bytea, text, text, bytea, bool) AS citus_claim otherwise;
 EXECUTE it ('s', 'a', id(1), '1a', '{1a}', span(1), span(5), '1s', NULL, NULL, 'N1', NULL, NULL, NULL); --
-EXECUTE it ('s', 'b', id(2), '1b', '{1b}', span(1), span(5), '1s', 'R', 'Q', 'N2', 'P', 'D', NULL); --
-EXECUTE it ('s', 'c', id(3), '1c', '{1c}', span(1), span(5), '1s', 'R', 'Q', 'N3', 'P', 'D', span(3));
+EXECUTE it ('s', 'b', id(2), '1b', '{1b}', span(1), span(5), '1s', 'R', 'Q', 'N2', 'P', 'D', true); --
+EXECUTE it ('s', 'c', id(3), '1c', '{1c}', span(1), span(5), '1s', 'R', 'Q', 'N3', 'P', 'D', false);
 --> judged | token | fingerprint
 --> new    | 1     | 1a
 --> marked | 1     | 1b
@@ -14,7 +14,7 @@ SELECT *, n(attempt) AS by, hours(repeat_until) AS repeat, hours(lease_until) AS
 --> key | by | checkpoint | recovery_point | recovery_data | repeat    | request_route | request_data | name | lease | expires
 --> a   | 1  | 0          | null           | null          | infinity  | null          | null         | N1   | 1     | 6
 --> b   | 2  | 1          | P              | D             | -infinity | R             | Q            | N2   | 1     | 6
---> c   | 3  | 1          | P              | D             | 3         | R             | Q            | N3   | 1     | 6
+--> c   | 3  | 1          | P              | D             | infinity  | R             | Q            | N3   | 1     | 6
 
 PREPARE it (bigint) AS citus_sweep;
 -- Ended and expired records go, the oldest first. Others take no place in the batch.

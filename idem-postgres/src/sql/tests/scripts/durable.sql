@@ -16,9 +16,9 @@ BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('s', 'a', id(1),
 --> on
 --> remote_apply
 
-PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bigint[]) AS group_of_seeks;
-BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it ('{s}', '{a}', ids(1), ids(1), '{1a}', '{1}', '{1}', '{NULL}', '{NULL}', '{t}', '{n}', '{NULL}', '{NULL}', '{NULL}'); SHOW synchronous_commit; ROLLBACK; --
-BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('{s}', '{a}', ids(1), ids(1), '{1a}', '{1}', '{1}', '{NULL}', '{NULL}', '{t}', '{n}', '{NULL}', '{NULL}', '{NULL}'); SHOW synchronous_commit; ROLLBACK;
+PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS group_of_seeks;
+BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it ('{s}', '{a}', ids(1), ids(1), '{1a}', '{1}', '{1}', '{NULL}', '{NULL}', '{t}', '{n}', '{NULL}', '{NULL}', '{NULL}', true); SHOW synchronous_commit; ROLLBACK; --
+BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('{s}', '{a}', ids(1), ids(1), '{1a}', '{1}', '{1}', '{NULL}', '{NULL}', '{t}', '{n}', '{NULL}', '{NULL}', '{NULL}', true); SHOW synchronous_commit; ROLLBACK;
 --> synchronous_commit
 --> on
 --> remote_apply

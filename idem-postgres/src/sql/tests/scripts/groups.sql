@@ -68,12 +68,12 @@ SHOW synchronous_commit;
 --> off
 END;
 
-PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bigint[]) AS group_of_seeks | citus_group_of_seeks;
+PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS group_of_seeks | citus_group_of_seeks;
 -- Free keys: a claim inserts, in the order of the keys, and a look does not. Of two claims of one key, one wins.
 INSERT INTO keys (scope, key) VALUES ('t', 'a'), ('s', 'unnamed');
 EXECUTE it (times(4, text 's'), '{c, b, a, look}', ids(13, 12, 11, 14), ids(3, 2, 1, 4), '{1c, 1b, 1a, 1d}',
   times(4, span(1)), times(4, span(5)), '{R3, R2, NULL, R}', '{Q3, Q2, NULL, Q}', '{t, t, t, f}', '{N3, N2, N1, N}',
-  '{P3, P2, NULL, NULL}', '{D3, D2, NULL, NULL}', ARRAY[span(3), NULL, NULL, NULL]);
+  '{P3, P2, NULL, NULL}', '{D3, D2, NULL, NULL}', '{f, t, f, f}', true);
 --> n    | judged | token | fingerprint
 --> null | new    | 1     | 1a
 --> null | marked | 1     | 1b
@@ -82,17 +82,17 @@ SELECT *, n(operation) AS op, n(attempt) AS by, hours(repeat_until) AS repeat FR
 --> scope | key | op | by | checkpoint | recovery_point | recovery_data | repeat    | request_route | request_data | name
 --> s     | a   | 11 | 1  | 0          | null           | null          | infinity  | null          | null         | N1
 --> s     | b   | 12 | 2  | 1          | P2             | D2            | -infinity | R2            | Q2           | N2
---> s     | c   | 13 | 3  | 1          | P3             | D3            | 3         | R3            | Q3           | N3
+--> s     | c   | 13 | 3  | 1          | P3             | D3            | infinity  | R3            | Q3           | N3
 SELECT DISTINCT status, version, hours(claimed_at) AS claimed, hours(created_at) AS created, hours(lease_until) AS lease,
   hours(expires_at) AS expires FROM keys WHERE name <> '';
 --> status      | version | claimed | created | lease | expires
 --> in_progress | 1       | 0       | 0       | 1     | 6
-EXECUTE it ('{s, s}', '{twice, twice}', ids(1, 2), ids(1, 2), '{1a, 1a}', '{1, 1}', '{1, 1}', NULL, NULL, '{t, t}', '{N, N}', NULL, NULL, NULL);
+EXECUTE it ('{s, s}', '{twice, twice}', ids(1, 2), ids(1, 2), '{1a, 1a}', '{1, 1}', '{1, 1}', NULL, NULL, '{t, t}', '{N, N}', NULL, NULL, NULL, true);
 --> judged
 --> new
 -- A tombstone answers any request.
 INSERT INTO keys (key, status, fingerprint) VALUES ('cancelled', 'completed', 'idem tombstone, without a request');
-EXECUTE it ('{s}', '{cancelled}', ids(1), ids(1), '{1a}', '{1}', '{1}', NULL, NULL, '{t}', '{N}', NULL, NULL, NULL);
+EXECUTE it ('{s}', '{cancelled}', ids(1), ids(1), '{1a}', '{1}', '{1}', NULL, NULL, '{t}', '{N}', NULL, NULL, NULL, true);
 --> judged
 --> completed
 -- Each row of the claim table, and rows that no store could have written. The caller's attempt is 9.
@@ -115,7 +115,7 @@ INSERT INTO keys (key, status, fingerprint, attempt, lease_until, repeat_until, 
 -- A claim of a key that has a record does not wait for its writer.
 /* other */ BEGIN; UPDATE keys SET version = 2;
 EXECUTE it (times(14, text 's'), '{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14}', times(14, id(8)), times(14, id(9)),
-  times(14, bytea '1a'), times(14, 1), times(14, 1), NULL, NULL, times(14, true), times(14, text 'N'), NULL, NULL, NULL);
+  times(14, bytea '1a'), times(14, 1), times(14, 1), NULL, NULL, times(14, true), times(14, text 'N'), NULL, NULL, NULL, true);
 --> n  | judged
 --> 1  | expired
 --> 2  | mismatch
@@ -136,11 +136,23 @@ EXECUTE it (times(14, text 's'), '{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14
 DELETE FROM keys;
 INSERT INTO keys (key, lease_until, repeat_until) VALUES
   ('a', to_timestamp(1), to_timestamp(2)), ('b', to_timestamp(4), to_timestamp(3)), ('c', to_timestamp(5), 'infinity');
-EXECUTE it ('{s, s, s}', '{a, b, c}', NULL, ids(9, 9, 9), '{1a, 1a, 1a}', NULL, NULL, NULL, NULL, '{f, f, f}', NULL, NULL, NULL, NULL);
+EXECUTE it ('{s, s, s}', '{a, b, c}', NULL, ids(9, 9, 9), '{1a, 1a, 1a}', NULL, NULL, NULL, NULL, '{f, f, f}', NULL, NULL, NULL, NULL, true);
 --> n | since
 --> 1 | 2000000
 --> 2 | 4000000
 --> 3 | 5000000
+
+PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS group_of_seeks;
+-- Only on request does its commit wait for no disk.
+BEGIN; EXECUTE it ('{s}', '{a}', ids(1), ids(1), '{1a}', '{1}', '{1}', NULL, NULL, '{t}', '{N}', NULL, NULL, NULL, true);
+SHOW synchronous_commit;
+--> synchronous_commit
+--> on
+EXECUTE it ('{s}', '{b}', ids(2), ids(2), '{1a}', '{1}', '{1}', NULL, NULL, '{t}', '{N}', NULL, NULL, NULL, false);
+SHOW synchronous_commit;
+--> synchronous_commit
+--> off
+END;
 
 PREPARE it (text[], text[], uuid[], bigint[], smallint[], bytea[], bytea[], bigint[], bigint[], text[], bytea[]) AS group_of_write_sets;
 -- `b` has a result that waited for this commit, and `a` has none.
