@@ -15,5 +15,5 @@ mod tests;
 
 pub(crate) use {
     json::canonical_json,
-    pairs::{canonical_pairs, ordered_pairs},
+    pairs::{canonical_pairs, sorted_and_ordered_pairs},
 };

@@ -46,10 +46,11 @@ fn fuzz_json() {
 fn fuzz_forms() {
     let valid = ["sku=A&gift=on&sku=B", "item%5B%5D[sku]=x+y&item[][n]=%C3%A9&flag&empty=&bad=%zz"];
     idem_test_helpers::fuzz::run("forms", &valid.map(str::as_bytes), |raw| {
-        let (sorted, pieces) = (canonical_pairs(raw, &[]), raw.split(|byte| *byte == b'&'));
-        let each: Vec<_> = pieces.flat_map(|piece| canonical_pairs(piece, &[])).collect();
+        let ((sorted, ordered), pieces) =
+            (sorted_and_ordered_pairs(raw, &[]), raw.split(|byte| *byte == b'&'));
+        let each: Vec<_> = pieces.flat_map(|piece| sorted_and_ordered_pairs(piece, &[]).0).collect();
         assert_eq!(sorted.len(), each.len());
-        assert!(ordered_pairs(raw, &[]).is_none_or(|ordered| ordered == each));
+        assert!(ordered.is_none_or(|ordered| ordered == each));
         let kind = Some("application/x-www-form-urlencoded");
         let _ = Fingerprint::of("fuzz").legacy_request("", &[], kind, raw).finish();
         !sorted.is_empty()
