@@ -8,7 +8,7 @@
 //! A long journal changes to version 4 only in the run after its void.
 //!
 //! Version 1 is the usual one. A journal needs version 2 for inputs, references, lists of effects, more than
-//! 32 effects, or results above 16 KiB. `key` stands for a new provider key.
+//! 32 effects, a result above 16 KiB, or results above 64 KiB in all. `key` stands for a new provider key.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -41,6 +41,8 @@ pub(crate) const VERSION_4: &[u8] = b"{\"v\":4,";
 const NOTES: &str = "idem:notes ";
 /// Final entries are frozen once they have so many bytes. Each checkpoint writes the others again.
 const FREEZE_AT: usize = 1024;
+/// The most bytes of results that each checkpoint of a short journal writes again.
+const MAX_SHORT: usize = 64 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -233,8 +235,9 @@ impl Journal {
 
     /// Moves the final entries of a long journal out of the part that each checkpoint writes.
     pub(super) fn freeze(&mut self) {
-        let is_large = |entry: &Entry| entry.result.as_ref().is_some_and(|it| it.get().len() > MAX_RESULT);
-        self.is_extended = self.is_extended || self.len() > MAX_EFFECTS || self.effects.iter().any(is_large);
+        let sizes = || self.effects.iter().filter_map(|entry| Some(entry.result.as_ref()?.get().len()));
+        let is_large = sizes().any(|size| size > MAX_RESULT) || sizes().sum::<usize>() > MAX_SHORT;
+        self.is_extended = self.is_extended || self.len() > MAX_EFFECTS || is_large;
         let finals = || self.effects.iter().filter(|entry| entry.is_final());
         if !self.is_extended || finals().map(Entry::size).sum::<usize>() < FREEZE_AT {
             return;

@@ -120,6 +120,22 @@ async fn an_owner_writes_again_what_a_failover_has_lost() {
 }
 
 #[tokio::test]
+async fn results_that_are_large_only_together_are_not_sent_with_each_checkpoint() {
+    let rig = Rig::new().await;
+    rig.sql(
+        "CREATE TABLE sent (bytes bigint);
+         CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+           AS 'BEGIN INSERT INTO sent VALUES (length(NEW.recovery_data)); RETURN NULL; END';
+         CREATE TRIGGER note AFTER UPDATE OF recovery_data ON idempotency_key FOR EACH ROW EXECUTE FUNCTION note()",
+    )
+    .await;
+    pay_and_leave(&rig, 30, 15_000).await.unwrap();
+    assert_eq!(made_by(&rig, 1).await, 30);
+    let sent = rig.count("SELECT sum(bytes)::bigint FROM sent").await;
+    assert!(sent < 3 * 30 * 15_000, "{sent}");
+}
+
+#[tokio::test]
 async fn a_journal_above_one_mebibyte_can_be_settled() {
     let rig = Rig::new().await;
     let work = async |mut op: Operation, store| {
