@@ -39,6 +39,11 @@ pub struct Shop {
 impl Shop {
     /// Imports so many charges, and some doubts.
     pub async fn fill(store: &impl Search, records: u32) -> Self {
+        Self::with_doubts(store, records, DOUBTS).await
+    }
+
+    /// Imports so many charges and doubts.
+    pub async fn with_doubts(store: &impl Search, records: u32, doubts: u32) -> Self {
         let (_, now) = store.place().await.expect("the time");
         let charge =
             |number: u32| charge(number, now - DAY / 2 + Duration::from_mins(690) / records * number);
@@ -54,22 +59,24 @@ impl Shop {
             let messages: Vec<_> = messages.into_iter().map(|it| Row::Message(it.into())).collect();
             store.import_rows(&messages).await.expect("messages");
         }
-        let open = |number| Record {
+        let open = |number: u32| Record {
             state: State::InProgress,
             repeat_until: RepeatUntil::Never,
             point: Some(point(number, r#""open":"never""#)),
-            ..charge(number)
+            ..self::charge(number, now - Duration::from_mins(30))
         };
+        let others = (doubts..10_000).map(|_| Uuid::new_v4().simple().to_string());
         let (doubts, mut export): (Vec<_>, _) =
-            ((records..records + DOUBTS).map(open).collect(), "key,id\n".to_owned());
-        let others = (DOUBTS..10_000).map(|_| Uuid::new_v4().simple().to_string());
+            ((records..records + doubts).map(open).collect(), "key,id\n".to_owned());
         for (key, number) in
             doubts.iter().map(|it| it.provider_key("charge").hex()).chain(others).zip(records..)
         {
             writeln!(export, "{key},ch_{number}").expect("a row");
         }
         let rows: Vec<_> = doubts.iter().map(|it| Row::Record(it.clone().into())).collect();
-        store.import_rows(&rows).await.expect("doubts");
+        for batch in rows.chunks(BATCH as usize) {
+            store.import_rows(batch).await.expect("doubts");
+        }
         let [old, recent, doubt] = [old, recent, doubts.into_iter().next()].map(|it| it.expect("a record"));
         Self { records, old, recent, doubt, letter: letter.expect("a message"), export }
     }

@@ -4,6 +4,7 @@
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
+mod doubts;
 mod index;
 mod jobs;
 
@@ -23,6 +24,16 @@ const TIMES: usize = 5;
 
 fn main() {
     figures::run("console", 1_000_000, 2_000, async |records| {
+        let server = Postgres::builder().start().await;
+        let (file, database) = (SqliteHarness::new().await.expect("a file"), server.database().await);
+        let store = PostgresStore::connect(&database.url()).await.expect("a store");
+        store.migrate().await.expect("tables");
+        doubts::measure("SQLite", file.sqlite(), (records / 10).max(1000)).await;
+        doubts::measure("Postgres", store, (records / 10).max(1000)).await;
+        if std::env::args().any(|argument| argument == "doubts") {
+            return;
+        }
+
         let file = SqliteHarness::new().await.expect("a file");
         let shop = Shop::fill(&file.sqlite(), records).await;
         measure(&format!("SQLite, {records} records"), file.sqlite(), pages(&shop)).await;
@@ -31,7 +42,6 @@ fn main() {
         measure(&format!("SQLite, {records} unpublished messages"), file.sqlite(), pages_of_jobs()).await;
         drop(file);
 
-        let server = Postgres::builder().start().await;
         let database = server.database().await;
         let settings = idem::postgres::Settings::new().call_timeout(std::time::Duration::from_mins(2));
         let store =

@@ -3,3 +3,4 @@
 pub(crate) mod activity;
 pub(crate) mod backlog;
 pub(crate) mod operations;
+mod waiting;

@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use idem_core::{admin::Decided, error::Invalid, store::OperationId};
+use idem_core::{
+    admin::Decided,
+    error::{Invalid, StoreErrorKind},
+    store::OperationId,
+};
 
 use crate::{
     Case, Desk, Refused, Ruling,
     decisions::{result_shape::Known, ruling::resumes},
     lists::operations::Line,
+    refused::refused,
 };
 
 /// The cells of a row that decide, each for a column of the preview.
@@ -107,7 +112,7 @@ impl Desk {
         for (Proposal { case, ruling, source, .. }, decided) in proposals.iter().zip(&signed) {
             if has_failed {
                 problems.push(format!("{}: not tried, because the database has failed", named(case, source)));
-            } else if let Err(refused) = self.decide(case, ruling, decided).await {
+            } else if let Err(refused) = self.decide_if_intact(case, ruling, decided).await {
                 has_failed = matches!(refused, Refused::Store(_) | Refused::Unknown(_));
                 problems.push(format!("{}: {refused}", named(case, source)));
             } else {
@@ -115,6 +120,16 @@ impl Desk {
             }
         }
         Ok((written, problems))
+    }
+
+    /// A list also has the records that `find` refuses: damaged ones, and plain ones under a strict keyring.
+    /// Nobody has looked at each of many records, so those are not decided.
+    async fn decide_if_intact(&self, case: &Case, ruling: &Ruling, decided: &Decided) -> Result<(), Refused> {
+        match self.store.records().find(&case.record.id).await {
+            Err(error) if error.kind() == StoreErrorKind::Corrupt => refused(error.to_string()),
+            Err(error) => Err(error.into()),
+            Ok(_) => self.decide(case, ruling, decided).await,
+        }
     }
 }
 

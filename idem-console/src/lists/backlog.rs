@@ -8,7 +8,6 @@ use std::{
 
 use idem_core::{
     admin::{Notes, Recorded, Stuck},
-    error::StoreErrorKind,
     outbox::Depth,
     store::Record,
 };
@@ -17,7 +16,7 @@ use tracing::warn;
 
 use super::operations::of_next_call;
 use crate::{
-    Case, Condition, Desk, Refused,
+    Condition, Desk, Refused,
     desk::{STUCK, case::failure},
     rough,
 };
@@ -153,28 +152,6 @@ impl Desk {
         }
         let outbox = self.store.outbox_depth().await?;
         Ok(Backlog { place, in_doubt, blocked, abandoned, outbox })
-    }
-
-    /// Reads the records of the first `limit` waiting operations that are wanted, the longest wait first. Also
-    /// returns how many are wanted.
-    pub(crate) async fn waiting(
-        &self,
-        is_wanted: impl Fn(&Stuck) -> bool + Send,
-        limit: usize,
-    ) -> Result<(Vec<Case>, usize), Refused> {
-        let mut stuck = self.store.records().stuck(STUCK).await?;
-        stuck.retain(is_wanted);
-        let mut records = Vec::new();
-        for it in stuck.iter().take(limit) {
-            match self.store.records().find(&it.id).await {
-                // A damaged record must not hide the others.
-                Err(error) if error.kind() == StoreErrorKind::Corrupt => {
-                    warn!(%error, "a record cannot be read");
-                }
-                found => records.extend(found?.filter(|record| record.operation == it.operation)),
-            }
-        }
-        Ok((self.cases(records).await?, stuck.len()))
     }
 
     fn listed(&self, stuck: &Stuck, record: Option<&Record>, now: SystemTime) -> Listed {
