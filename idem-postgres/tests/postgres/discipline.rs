@@ -151,7 +151,8 @@ async fn no_path_acknowledges_what_the_standby_lacks() {
         let mut going = Vec::new();
         for (_, path, name, proxy, store) in trials.iter().filter(|trial| trial.0 == now) {
             let (path, name, store) = (*path, name.clone(), store.clone());
-            let held = proxy.next(move |sql| path.commits_with(sql), Fault::Hold);
+            // A commit may time out while the others arrive, and its repeat must not reach the standby either.
+            let held = proxy.every(move |sql| path.commits_with(sql), Fault::Hold);
             going.push((
                 path,
                 held,

@@ -67,7 +67,8 @@ async fn finish_with_a_worker(rig: &Rig, charged: &Orders) {
 
 /// With `IDEM_ROUNDS=all`, the standby is away for a minute.
 async fn stop_the_standby(is_killed: bool) {
-    let server = Postgres::builder().start().await;
+    // Otherwise the server would disconnect the stopped standby, which does not connect again.
+    let server = Postgres::builder().setting("wal_sender_timeout", "0").start().await;
     let rig = shop(&server).await;
     let standby = Standby::of(&server, &rig).await;
     // The service has its own runtime, whose end stands for a kill.
