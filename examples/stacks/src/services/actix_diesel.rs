@@ -17,7 +17,7 @@ use idem::{
 use stacks::{drivers::diesel::Diesel, stop};
 use tokio::net::TcpListener;
 
-use crate::shop::{ACCOUNT, Account, KEYED, Shop};
+use crate::shop::{ACCOUNT, Account, Shop};
 
 type Pool = deadpool::Pool<AsyncPgConnection>;
 
