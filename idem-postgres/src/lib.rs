@@ -12,7 +12,7 @@
 //!
 //! Use [`PostgresStore::begin`] for the transaction that ends an operation, and [`PostgresStore::step`] for
 //! one in its middle. Both lock the operation's record and commit your rows together with it. Messages to
-//! other systems go into the [`Outbox`] in the same transaction. A [`Relay`] publishes them, and the
+//! other systems go into the [`Outbox`] in the same transaction. A [`Relay`](idem_core::outbox::Relay) publishes them, and the
 //! [`Inbox`] of a consumer recognises duplicates.
 //!
 //! ```no_run
