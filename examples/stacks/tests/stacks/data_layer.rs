@@ -35,8 +35,8 @@ async fn a_kill_after_the_commit_of_a_write_or_a_booking_leaves_one_row() {
         world.until_emitted().await;
         world.assert_once().await;
         assert_eq!(column(&world.database, "TABLE reservations").await.len(), 1);
-        // The repeat has taken a number, and was rolled back.
-        assert_eq!(column(&world.database, &format!("SELECT last_value FROM {table}_id_seq")).await, ["2"]);
+        // The next run has found the row of `done`, and has not tried to insert again.
+        assert_eq!(column(&world.database, &format!("SELECT last_value FROM {table}_id_seq")).await, ["1"]);
     }
 }
 
