@@ -137,7 +137,11 @@ impl Story {
     pub(crate) fn of(seed: u64) -> Self {
         let random = &mut Rng::with_seed(seed);
         let on = Features::draw(random);
-        let purchases: Vec<_> = (0..random.usize(1..=3)).map(|_| purchase(random, on)).collect();
+        let mut purchases: Vec<_> = (0..random.usize(1..=3)).map(|_| purchase(random, on)).collect();
+        // Even seeds lose no claim, so that the rare stories of the fixed ones stay.
+        for purchase in &mut purchases {
+            purchase.loses_claim &= seed % 2 == 1;
+        }
         let mut events = Vec::new();
         for nth in 0..random.usize(3..=18) {
             let what = if nth == 0 { What::Send(0) } else { what(random, on, purchases.len()) };
