@@ -60,7 +60,7 @@ macro_rules! defects {
 
             /// Whether two calls at the same time can show the defect, in any state.
             pub(crate) const fn shows_in_histories(self) -> bool {
-                self.escapes_a_walk() && !matches!(self, Self::ScopeCut | Self::KeyAsPattern | Self::BodyCut | Self::SwapsByVersion | Self::WedgedByDrop | Self::WaitersHoldConnections | Self::NoticeDeletes | Self::CheckpointIgnoresName | Self::ResolveForgetsEffects | Self::ResolveEndsDoubt | Self::StartRecordRepeats | Self::LogsRepeats | Self::LogsRefusals | Self::LogGoesWithRecord)
+                self.escapes_a_walk() && !matches!(self, Self::ScopeCut | Self::KeyAsPattern | Self::BodyCut | Self::SwapsByVersion | Self::WedgedByDrop | Self::WaitersHoldConnections | Self::NoticeDeletes | Self::CheckpointIgnoresName | Self::ResolveForgetsEffects | Self::ResolveEndsDoubt | Self::StartRecordRepeats | Self::UnsyncedClaimUnseen | Self::LogsRepeats | Self::LogsRefusals | Self::LogGoesWithRecord)
             }
 
             /// The cases whose promise the defect breaks. Each of them must reject the store.

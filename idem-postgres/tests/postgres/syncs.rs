@@ -9,7 +9,7 @@ use idem_core::{
     store::Origin,
 };
 use idem_postgres::PostgresStore;
-use idem_test_support::{Fault, Postgres, Proxy, elapse, postgres};
+use idem_test_support::{Fault, Postgres, Proxy, contains, elapse, postgres};
 use tokio::sync::oneshot;
 
 use crate::rig::{LEASE, RETENTION, Rig, asks, claimed, id, patient, pool_to, print};
@@ -188,6 +188,8 @@ async fn the_owner_of_a_lost_claim_gives_the_worker_no_key_that_a_retry_has_ende
         let prepared = engine.prepare(id("k"), print(1), &Policy::default()).resumable();
         let crash = async {
             held.struck().await;
+            // The owner learns at once that its connection has ended. The retry has to come before its repeat.
+            let repeat = proxy.next(contains("idempotency_key"), Fault::Hold);
             rig.sql(
                 "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
                  WHERE datname = current_database() AND state = 'idle in transaction';
@@ -196,6 +198,7 @@ async fn the_owner_of_a_lost_claim_gives_the_worker_no_key_that_a_retry_has_ende
             .await;
             rig.store.release(&rig.take(&id("k")).await, retention).await.unwrap();
             held.release().await;
+            repeat.release().await;
         };
         let (ran, ()) = tokio::join!(prepared.run(move |op| end(store, op)), crash);
         assert!(matches!(ran, Ok(Answer::InProgress { .. })), "{ran:?}");
