@@ -1,6 +1,7 @@
 //! [`KeyStore`], and what else an author of a store needs: the requests, their outcomes, and the rules as
 //! pure functions.
 
+pub mod blocking;
 mod claim;
 pub(crate) mod request;
 pub mod state;
@@ -46,7 +47,8 @@ pub use state::{Command, Record, RepeatUntil, State, Transition};
 ///
 /// # Cancel safety
 ///
-/// A dropped call may still happen, now or later, like a call whose reply was lost.
+/// A dropped call may still happen, now or later, like a call whose reply was lost. It is one step all the same, so
+/// it has to keep its lock until its write has ended. [`blocking`] does that for a driver that blocks.
 #[async_trait]
 pub trait KeyStore: Debug + Send + Sync + 'static {
     /// Claims a key, or returns why it is not free.
