@@ -17,18 +17,26 @@
 //! Callers use the store directly, without an engine, and each waits for its outcome before its next call. So
 //! latencies are those at the given number in flight, not at a given rate. The stores take turns for three
 //! rounds, and the round with the median rate is reported, with the range of all three and the ratio to the
-//! first store. A wrong outcome or an error ends the run.
+//! first store that is not the memory store. A wrong outcome or an error ends the run.
 
 mod chart;
+mod counted;
 mod measurement;
 mod pairs;
 mod report;
 mod table;
 mod workload;
 
-use std::{any::type_name, collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{
+    any::{TypeId, type_name},
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
 use async_trait::async_trait;
+use counted::Counted;
 use futures_util::future::BoxFuture;
 use idem_core::{BoxError, KeyId, admin::Admin, error::Invalid};
 pub use measurement::{Measurement, Workload};
@@ -43,7 +51,9 @@ type Charge = Arc<dyn Fn(Workload, KeyId) -> BoxFuture<'static, Result<(), BoxEr
 
 /// Measures the store of `H` beside the memory store, and prints a table. Progress goes to standard error.
 ///
-/// It takes up to about 40 seconds and starts its own runtime. Build with `--release`.
+/// With the feature `sqlite`, it also measures SQLite in the folder for temporary files, and the ratios are to SQLite.
+///
+/// It takes up to about 20 seconds for each store, and starts its own runtime. Build with `--release`.
 ///
 /// # Panics
 /// If the store fails or returns a wrong outcome, or if it is called inside a runtime.
@@ -51,8 +61,10 @@ type Charge = Arc<dyn Fn(Workload, KeyId) -> BoxFuture<'static, Result<(), BoxEr
 pub fn run<H: Harness>() -> Report {
     let name = type_name::<H>().split('<').next().and_then(|path| path.rsplit("::").next());
     let measure = async {
-        Benchmark::new()
-            .store("memory", MemoryHarness::start().await)
+        let benchmark = Benchmark::new().store("memory", MemoryHarness::start().await);
+        #[cfg(feature = "sqlite")]
+        let benchmark = benchmark.store("sqlite", crate::SqliteHarness::new().await?);
+        benchmark
             .store(name.unwrap_or("store"), H::start().await)
             .progress(|line| eprintln!("{line}"))
             .run()
@@ -164,6 +176,8 @@ impl Benchmark {
             return Err(Invalid::new("stores", "at least one").seen(0).into());
         }
         let names: Vec<_> = stores.iter().map(|(name, _)| name.clone()).collect();
+        let in_memory =
+            stores.iter().filter(|(_, it)| it.is_in_memory()).map(|(name, _)| name.clone()).collect();
         let workloads = Workload::ALL.len() + if charges.is_empty() { 0 } else { Workload::CHARGES.len() };
         let time = each / u32::try_from(ROUNDS * workloads)?;
         let (mut turn, turns) = (0, in_flight.len() * ROUNDS * stores.len());
@@ -173,8 +187,7 @@ impl Benchmark {
             for (name, subject) in std::mem::take(&mut stores) {
                 turn += 1;
                 progress(&format!("[{turn}/{turns}] {name}, {callers} in flight"));
-                let store = subject.store();
-                let round = workload::round(&name, store, callers, time).await;
+                let round = workload::round(&name, subject.store(), callers, time).await;
                 rounds.extend(round.map_err(|error| format!("{name}, {callers} in flight: {error}"))?);
                 let kinds =
                     charges.get(&name).map(|charge| Workload::CHARGES.map(|it| (it, Arc::clone(charge))));
@@ -203,7 +216,7 @@ impl Benchmark {
             rounds.chunk_by(|one, other| row(one) == row(other)).filter(|rounds| rounds.len() == ROUNDS);
         let rows = rows.filter_map(Measurement::of_rounds);
         let (measurements, charges) = rows.partition(|it| Workload::ALL.contains(&it.workload));
-        Ok(Report { measurements, charges, failures: failures.into_values().collect() })
+        Ok(Report { measurements, charges, in_memory, failures: failures.into_values().collect() })
     }
 }
 
@@ -222,17 +235,32 @@ impl fmt::Debug for Benchmark {
     }
 }
 
+/// A store with its wrapper.
+#[derive(Clone)]
+struct Handle {
+    store: Arc<dyn Admin>,
+    /// The claims that have passed the wrapper.
+    claims: Arc<AtomicUsize>,
+}
+
 /// A harness of any type, with its wrapper.
 #[async_trait]
 trait Subject: Send {
-    fn store(&self) -> Arc<dyn Admin>;
+    fn store(&self) -> Handle;
+    fn is_in_memory(&self) -> bool;
     async fn emptied(self: Box<Self>) -> Box<dyn Subject>;
 }
 
 #[async_trait]
 impl<H: Harness, W: Fn(Arc<dyn Admin>) -> Arc<dyn Admin> + Send + 'static> Subject for (H, W) {
-    fn store(&self) -> Arc<dyn Admin> {
-        self.1(self.0.store())
+    fn store(&self) -> Handle {
+        let claims = Arc::default();
+        let counted = Counted { store: self.0.store(), claims: Arc::clone(&claims) };
+        Handle { store: self.1(Arc::new(counted)), claims }
+    }
+
+    fn is_in_memory(&self) -> bool {
+        TypeId::of::<H>() == TypeId::of::<MemoryHarness>()
     }
 
     async fn emptied(self: Box<Self>) -> Box<dyn Subject> {

@@ -37,7 +37,8 @@ than you need at your peak, even with a write set.
 
 const CACHE_QUESTION: &str = "
 Does Redis help? Each ratio below is the rate with the cache, divided by the rate of the same store without it. Above 1,
-the cache was faster. Here, noise means that the ranges of these two overlap.
+the cache was faster. Here, noise means that the ranges of these two overlap. The line `spared` is the share of the
+claims of `contended` that Redis has kept from the database.
 ";
 
 const CACHE_PURPOSE: &str = "

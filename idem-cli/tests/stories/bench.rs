@@ -92,6 +92,11 @@ async fn the_cache_is_compared_with_the_same_store_without_it() {
         let highest = (cached + 0.5) / (bare - 0.5).max(0.0) + 0.005;
         assert!((lowest..=highest).contains(&ratio), "{workload}: {}", said.text);
     }
+    let spared = postgres.lines().find_map(|line| line.strip_prefix("spared")).expect(advice);
+    assert!(spared.trim().strip_suffix(" %").unwrap().parse::<u8>().unwrap() <= 100, "{advice}");
+    let first_rows: Vec<_> = tables.lines().take(6).collect();
+    assert!(first_rows[4].starts_with("begin") && first_rows[5].contains("postgres+redis"), "{tables}");
+    assert_eq!(tables.matches("A ratio above 1 is faster than postgres,").count(), 2, "{tables}");
     assert!(advice.contains("memory+redis against memory:"), "{advice}");
     assert!(advice.contains("duplicates of a request that is still running"), "{advice}");
 }

@@ -56,6 +56,8 @@ pub struct Measurement {
     pub p50: Duration,
     /// The 99th percentile of the latency, by nearest rank.
     pub p99: Duration,
+    /// The claims of the round that have passed the wrapper. Those of charges are not counted.
+    pub(super) claims: usize,
 }
 
 impl Measurement {

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use super::Measurement;
+use super::{Measurement, Workload};
 
 /// Measurements in which each store is followed by the same store behind the cache.
 pub(super) struct Pairs<'a>(pub(super) &'a [Measurement]);
@@ -24,15 +24,22 @@ fn write_table(text: &mut fmt::Formatter<'_>, rows: &[Measurement], bare: &str, 
     let heads = loads.iter().map(|load| format!("{load} IN FLIGHT"));
     write_line(text, "WORKLOAD", heads)?;
 
+    let find = |store: &str, workload: Workload, load: usize| {
+        rows.iter().find(|row| row.store == store && row.workload == workload && row.in_flight == load)
+    };
     let own_rows = rows.iter().filter(|row| row.store == bare);
     for workload in distinct(own_rows.map(|row| row.workload)) {
-        let find = |store: &str, load: usize| {
-            rows.iter().find(|row| row.store == store && row.workload == workload && row.in_flight == load)
-        };
-        let cells = loads.iter().map(|&load| ratio(find(bare, load), find(cached, load)));
+        let cells = loads.iter().map(|&load| ratio(find(bare, workload, load), find(cached, workload, load)));
         write_line(text, workload.name(), cells)?;
     }
-    Ok(())
+    write_line(text, "spared", loads.iter().map(|&load| spared(find(cached, Workload::Contended, load))))
+}
+
+/// The share of the claims that the cache has kept from the store.
+fn spared(cached: Option<&Measurement>) -> String {
+    let percent =
+        |it: &Measurement| (it.operations.saturating_sub(it.claims) * 100).checked_div(it.operations);
+    cached.and_then(percent).map(|percent| format!("{percent} %")).unwrap_or_default()
 }
 
 fn write_line(
@@ -70,7 +77,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::benchmark::Workload;
 
     /// Its rounds differ from `rate` by up to 10.
     fn charges(store: &str, in_flight: usize, rate: f64) -> Measurement {
@@ -78,7 +84,8 @@ mod tests {
             store: store.to_owned(),
             workload: Workload::Begin,
             in_flight,
-            operations: 1,
+            operations: 200,
+            claims: 50,
             rate,
             rates: rate - 10.0..=rate + 10.0,
             p50: Duration::ZERO,
@@ -96,11 +103,13 @@ mod tests {
             charges("postgres", 8, 200.0),
             charges("postgres+redis", 8, 210.0),
             charges("postgres", 64, 300.0),
+            Measurement { workload: Workload::Contended, ..charges("postgres+redis", 8, 900.0) },
         ];
         let expected = "
 postgres+redis against postgres:
 WORKLOAD   1 IN FLIGHT      8 IN FLIGHT      64 IN FLIGHT
 begin      0.50             1.05 noise       failed
+spared                      75 %
 ";
         let text = Pairs(&rows).to_string();
         assert!(text.ends_with(expected), "{text}");

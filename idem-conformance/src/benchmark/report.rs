@@ -20,7 +20,9 @@ pub struct Report {
     pub measurements: Vec<Measurement>,
     /// The whole charges of `idem bench`, in the same order.
     pub(super) charges: Vec<Measurement>,
-    /// Why some of these have no row.
+    /// The stores that are the memory store, with or without a wrapper.
+    pub(super) in_memory: Vec<String>,
+    /// Why some charges have no row.
     pub(super) failures: Vec<String>,
 }
 
@@ -28,13 +30,15 @@ impl Report {
     /// Returns a JSON object with the table in `text`, and `measurements`. Each of these has `store`,
     /// `workload`, `in_flight`, `operations`, `rate`, `slowest_rate`, `fastest_rate`, `p50_seconds` and
     /// `p99_seconds`. It also has the `ratio` to the first store, which is `null` for that one, and `is_noise`,
-    /// which says that the ranges of the two overlap.
+    /// which says that the ranges of the two overlap. Unlike in `Display`, that may be the memory store.
     pub fn json(&self) -> String {
-        let rows = |measurements| Table(measurements).rows().map(|row| row.json()).collect::<Vec<_>>();
-        let text = format!("{}{}", Table(&self.measurements), legend(&self.measurements));
+        let [calls, charges] =
+            [&self.measurements, &self.charges].map(|measurements| Table { measurements, baseline: None });
+        let rows = |table: Table<'_>| table.rows().map(|row| row.json()).collect::<Vec<_>>();
+        let text = format!("{calls}{}", legend(&[calls]));
         json!({
-            "measurements": rows(&self.measurements),
-            "charges": rows(&self.charges),
+            "measurements": rows(calls),
+            "charges": rows(charges),
             "failed_charges": self.failures,
             "text": text.trim_end(),
         })
@@ -51,37 +55,57 @@ impl Report {
     pub fn __pairs(&self) -> String {
         Pairs(&[&self.measurements[..], &self.charges].concat()).to_string()
     }
+
+    /// Nobody chooses between memory and a database by their speed, and beside memory all databases look alike.
+    fn against_first_durable<'a>(&self, measurements: &'a [Measurement]) -> Table<'a> {
+        let durable = measurements.iter().find(|it| !self.in_memory.contains(&it.store));
+        Table { measurements, baseline: durable.or(measurements.first()).map(|it| it.store.as_str()) }
+    }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", Table(&self.measurements))?;
+        let tables = [&self.charges, &self.measurements].map(|rows| self.against_first_durable(rows));
+        let [charges, calls] = tables;
         if !self.charges.is_empty() {
             writeln!(
                 f,
-                "\nThose are calls of the store alone. These are whole charges, through the engine:\n"
+                "Whole charges through the engine, which show the faster store for a service{}\n",
+                of_ratios(charges)
             )?;
-            write!(f, "{}", Table(&self.charges))?;
+            write!(f, "{charges}")?;
         }
         for failure in &self.failures {
             writeln!(f, "Charges failed on {failure}")?;
         }
-        let all = [&self.measurements[..], &self.charges].concat();
-        f.write_str(&legend(&all))?;
-        if Table(&all).rows().any(|row| row.shows_a_difference()) {
+        if !self.charges.is_empty() {
+            writeln!(f)?;
+        }
+        write!(f, "Calls of the store alone{}\n\n{calls}{}", of_ratios(calls), legend(&tables))?;
+        if tables.into_iter().flat_map(Table::rows).any(|row| row.shows_a_difference()) {
             f.write_str(CHANCE)?;
         }
         Ok(())
     }
 }
 
-/// Explains the marks that these measurements get.
-fn legend(measurements: &[Measurement]) -> String {
-    let rows = || Table(measurements).rows();
+/// Ends the heading of a table.
+fn of_ratios(table: Table<'_>) -> String {
+    match table.baseline.filter(|_| table.rows().any(|row| row.is_noise() || row.shows_a_difference())) {
+        Some(baseline) => {
+            format!(".\nA ratio above 1 is faster than {baseline}, unless it is marked as noise:")
+        }
+        None => ":".to_owned(),
+    }
+}
+
+/// Explains the marks that these tables have.
+fn legend(tables: &[Table<'_>]) -> String {
+    let rows = || tables.iter().flat_map(|table| table.rows());
     let lines = [
         (
             rows().any(|row| row.is_noise()),
-            "noise: the range overlaps that of the first store, so this run does not show which is faster.\n",
+            "noise: the ranges of the two stores overlap, so this run does not show which is faster.\n",
         ),
         (
             rows().any(|row| row.has_few_operations()),

@@ -1,4 +1,4 @@
-//! Measurements side by side: each beside the first store under the same load.
+//! Measurements side by side: each beside one store under the same load.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ const ENOUGH_FOR_P99: usize = 100;
 
 pub(super) struct Row<'a> {
     measurement: &'a Measurement,
-    /// The first store under the same load, unless this is the one.
+    /// The baseline under the same load, unless this is the one.
     first: Option<&'a Measurement>,
 }
 
@@ -20,7 +20,7 @@ impl Row<'_> {
         self.first.map(|first| self.measurement.rate / first.rate)
     }
 
-    /// Whether the range of the rounds overlaps that of the first store.
+    /// Whether the range of the rounds overlaps that of the baseline.
     pub(super) fn is_noise(&self) -> bool {
         self.first.is_some_and(|first| self.measurement.overlaps(first))
     }
@@ -51,20 +51,27 @@ impl Row<'_> {
     }
 }
 
-pub(super) struct Table<'a>(pub(super) &'a [Measurement]);
+#[derive(Clone, Copy)]
+pub(super) struct Table<'a> {
+    pub(super) measurements: &'a [Measurement],
+    /// The store to which the ratios refer. `None` is the first one under each load.
+    pub(super) baseline: Option<&'a str>,
+}
 
 impl<'a> Table<'a> {
-    pub(super) fn rows(&self) -> impl Iterator<Item = Row<'a>> + use<'a> {
-        self.0.chunk_by(Measurement::has_load_of).flat_map(|stores| {
-            let row = |(at, measurement)| Row { measurement, first: stores.first().filter(|_| at > 0) };
-            stores.iter().enumerate().map(row)
+    pub(super) fn rows(self) -> impl Iterator<Item = Row<'a>> {
+        self.measurements.chunk_by(Measurement::has_load_of).flat_map(move |stores| {
+            let first = stores.iter().find(|it| self.baseline.is_none_or(|name| it.store == name));
+            stores
+                .iter()
+                .map(move |it| Row { measurement: it, first: first.filter(|first| first.store != it.store) })
         })
     }
 }
 
 impl fmt::Display for Table<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = self.0.iter().map(|it| it.store.chars().count()).fold(5, usize::max);
+        let width = self.measurements.iter().map(|it| it.store.chars().count()).fold(5, usize::max);
         let ratio = if self.rows().any(|row| row.first.is_some()) { "    RATIO" } else { "" };
         writeln!(
             f,

@@ -10,7 +10,6 @@ use std::{
 
 use idem_core::{
     BoxError, Fingerprint, KeyId, Scope, StoredResponse,
-    admin::Admin,
     fingerprint::Fingerprints,
     store::{Claim, ClaimOutcome, ClaimRequest, OperationId},
 };
@@ -19,7 +18,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Charge, Measurement, Workload};
+use super::{Charge, Handle, Measurement, Workload};
 
 const MAX_OPERATIONS: usize = 200_000;
 const CLAIMS_PER_CONTENDED_KEY: usize = 1000;
@@ -29,11 +28,11 @@ const RETENTION: Duration = Duration::from_hours(24);
 /// Measures each workload for `time`.
 pub(super) async fn round(
     name: &str,
-    store: Arc<dyn Admin>,
+    handle: Handle,
     in_flight: usize,
     time: Duration,
 ) -> Result<[Measurement; 3], BoxError> {
-    let new = Load::of_new_keys(store, in_flight, time)?;
+    let new = Load::of_new_keys(handle, in_flight, time)?;
     new.warm_up(name).await?;
     let written = new.measure(name).await?;
     let replays = Load { workload: Workload::Replays, keys: written.operations, ..new.clone() };
@@ -44,12 +43,12 @@ pub(super) async fn round(
 /// Measures whole charges of one kind for `time`.
 pub(super) async fn charges(
     name: &str,
-    store: Arc<dyn Admin>,
+    handle: Handle,
     (workload, charge): (Workload, Charge),
     in_flight: usize,
     time: Duration,
 ) -> Result<Measurement, BoxError> {
-    let load = Load { workload, charge: Some(charge), ..Load::of_new_keys(store, in_flight, time)? };
+    let load = Load { workload, charge: Some(charge), ..Load::of_new_keys(handle, in_flight, time)? };
     load.warm_up(name).await?;
     load.measure(name).await
 }
@@ -60,7 +59,7 @@ fn seed() -> u128 {
 
 #[derive(Clone)]
 struct Load {
-    store: Arc<dyn Admin>,
+    handle: Handle,
     /// Takes the place of the calls to the store.
     charge: Option<Charge>,
     workload: Workload,
@@ -76,9 +75,9 @@ struct Load {
 }
 
 impl Load {
-    fn of_new_keys(store: Arc<dyn Admin>, in_flight: usize, time: Duration) -> Result<Self, BoxError> {
+    fn of_new_keys(handle: Handle, in_flight: usize, time: Duration) -> Result<Self, BoxError> {
         Ok(Self {
-            store,
+            handle,
             charge: None,
             workload: Workload::NewKeys,
             in_flight,
@@ -106,6 +105,7 @@ impl Load {
     }
 
     async fn drive(&self, name: &str) -> Result<Measurement, BoxError> {
+        self.handle.claims.store(0, Ordering::Relaxed);
         let (next, begun, mut callers) = (Arc::default(), Instant::now(), JoinSet::new());
         for _ in 0..self.in_flight {
             callers.spawn(self.clone().caller(Arc::clone(&next), begun + self.time));
@@ -128,7 +128,7 @@ impl Load {
         }
         // A cache would keep its entries for the whole lease.
         for owner in &owners {
-            self.store.complete(owner, &self.answer, RETENTION).await?;
+            self.handle.store.complete(owner, &self.answer, RETENTION).await?;
         }
         Ok(self.figures(name, latencies, elapsed))
     }
@@ -149,6 +149,7 @@ impl Load {
             operations,
             rate,
             rates: rate..=rate,
+            claims: self.handle.claims.load(Ordering::Relaxed),
             p50,
             p99,
         }
@@ -181,9 +182,9 @@ impl Load {
         if let Some(charge) = &self.charge {
             return charge(self.workload, request.id.clone()).await.map(|()| None);
         }
-        match (self.workload, self.store.claim(request).await?) {
+        match (self.workload, self.handle.store.claim(request).await?) {
             (Workload::NewKeys, ClaimOutcome::Claimed(claim)) => {
-                self.store.complete(&claim, &self.answer, RETENTION).await?;
+                self.handle.store.complete(&claim, &self.answer, RETENTION).await?;
             }
             (Workload::Replays, ClaimOutcome::Completed(answer)) if answer == self.answer => {}
             (Workload::Contended, ClaimOutcome::Claimed(claim)) => return Ok(Some(claim)),

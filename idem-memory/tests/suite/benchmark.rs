@@ -139,3 +139,51 @@ async fn a_ratio_without_the_mark_of_noise_may_still_be_chance() {
     let alone = measure(&[Defect::None]).await.unwrap();
     assert!(!alone.to_string().contains("one ratio in ten"), "{alone}");
 }
+
+/// Answers every second claim of a busy key itself.
+#[derive(Debug)]
+struct Cache(Timed, AtomicU32);
+
+#[async_trait]
+impl Hook for Cache {
+    fn store(&self) -> &dyn Admin {
+        self.0.store()
+    }
+    async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
+        let is_busy = matches!(self.store().look(request).await?, Some(ClaimOutcome::InProgress { .. }));
+        if is_busy && self.1.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) {
+            return Ok(ClaimOutcome::InProgress { retry_after: Duration::from_secs(1) });
+        }
+        Hook::claim(&self.0, request).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_table_of_a_cache_has_the_claims_that_it_kept_from_the_store() {
+    let timed = |store| Timed(store, Defect::None, AtomicU32::new(0));
+    let benchmark = Benchmark::new().in_flight([1]).unwrap();
+    let benchmark =
+        benchmark.wrapped("bare", MemoryHarness::start().await, move |it| Arc::new(Hooked(timed(it))));
+    let cached = move |store| Arc::new(Hooked(Cache(timed(store), AtomicU32::new(0)))) as _;
+    let report = benchmark.wrapped("cached", MemoryHarness::start().await, cached).run().await.unwrap();
+    let text = report.__pairs();
+    assert!(text.ends_with("spared     49 %\n"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_table_compares_with_the_first_durable_store_and_the_json_with_the_first() {
+    let timed = |defect| move |store| Arc::new(Hooked(Timed(store, defect, AtomicU32::new(0)))) as _;
+    let benchmark = Benchmark::new().in_flight([1]).unwrap();
+    let benchmark = benchmark.wrapped("memory", MemoryHarness::start().await, timed(Defect::SlowTail));
+    let benchmark = benchmark.wrapped("one", super::Wrapped::start().await, timed(Defect::None));
+    let report =
+        benchmark.wrapped("two", super::Wrapped::start().await, timed(Defect::None)).run().await.unwrap();
+    let text = report.to_string();
+    assert!(text.contains("faster than one,"), "{text}");
+    assert_eq!(
+        text.lines().filter(|line| line.contains(" two ") && line.ends_with("1.00 noise")).count(),
+        3,
+        "{text}"
+    );
+    assert_eq!(report.json().matches(r#""is_noise":true"#).count(), 0, "{}", report.json());
+}
