@@ -287,14 +287,4 @@ mod judged {
     fn bench() {
         idem::conformance::benchmark::run::<Kv>();
     }
-
-    #[test]
-    fn goes_in_step_with_the_state_functions() {
-        idem::conformance::lockstep::run::<Kv>(50, 60);
-    }
-
-    #[test]
-    fn every_history_is_explained_by_an_order_of_its_calls() {
-        idem::conformance::linear::run::<Kv>(100);
-    }
 }

@@ -53,6 +53,8 @@ mod snippets {
     struct Actix;
     #[doc = include_str!("../docs/guides/stacks.md")]
     struct Stacks;
+    #[doc = include_str!("../docs/guides/store.md")]
+    struct Store;
     #[doc = include_str!("../docs/tutorial.md")]
     struct Tutorial;
     #[doc = include_str!("../docs/guides/traces.md")]

@@ -1,9 +1,8 @@
 //! A fresh store for one case. Each call is checked as it is made.
 
 use std::{
-    ops::Range,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
@@ -23,7 +22,7 @@ use crate::{
     Harness,
     judge::{Window, explain},
     step::{Reply, Step},
-    trail::{TRAIL, Trail, lock},
+    trail::{TRAIL, Trail},
 };
 
 /// A case that takes longer than this counts as stuck, for example because a lock is never released.
@@ -39,6 +38,24 @@ pub(crate) const MOST_POLLS: usize = 40;
 pub(crate) const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
 pub(crate) const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
 
+pub(crate) const OVERLAP: &str = "these calls ran at the same time. Does each write read the record and then the clock, and store \
+    its result, under one lock or one checked swap?";
+
+/// The time at which a case stops repeating, so that a slow store gets fewer rounds instead of a failure.
+#[derive(Clone, Copy)]
+pub(crate) struct Deadline(Instant);
+
+impl Deadline {
+    pub(crate) fn after(time: Duration) -> Self {
+        Self(Instant::now() + time)
+    }
+
+    /// Counts from 0 until `rounds` or the deadline. The first round is always made.
+    pub(crate) fn rounds(self, rounds: usize) -> impl Iterator<Item = usize> {
+        (0..rounds).take_while(move |round| *round == 0 || Instant::now() < self.0)
+    }
+}
+
 /// The fixture of a case.
 pub(crate) struct Bench {
     /// Makes the calls.
@@ -47,8 +64,8 @@ pub(crate) struct Bench {
     pub(crate) other: Arc<dyn Admin>,
     pub(crate) has_real_clock: bool,
     hooks: Box<dyn Hooks>,
-    began: Instant,
-    skipped: Mutex<Vec<&'static str>>,
+    /// Half of the time limit.
+    deadline: Deadline,
     names: AtomicU64,
     rushes: AtomicU64,
     #[cfg(feature = "__test")]
@@ -61,6 +78,7 @@ trait Hooks: Send + Sync {
     fn understatement(&self) -> Duration;
     async fn corrupt_record(&self, id: &KeyId) -> bool;
     async fn elapse(&self, by: Duration);
+    async fn emptied(self: Box<Self>) -> Bench;
 }
 
 #[async_trait]
@@ -76,6 +94,10 @@ impl<H: Harness> Hooks for H {
     async fn elapse(&self, by: Duration) {
         Harness::elapse(self, by).await;
     }
+
+    async fn emptied(self: Box<Self>) -> Bench {
+        Bench::on(Harness::emptied(*self).await).await
+    }
 }
 
 impl Bench {
@@ -85,8 +107,7 @@ impl Bench {
             other: harness.second().await,
             has_real_clock: harness.has_real_clock(),
             hooks: Box::new(harness),
-            began: Instant::now(),
-            skipped: Mutex::default(),
+            deadline: Deadline::after(PATIENCE / 2),
             names: AtomicU64::new(0),
             rushes: AtomicU64::new(0),
             #[cfg(feature = "__test")]
@@ -94,16 +115,35 @@ impl Bench {
         }
     }
 
+    /// The same store without its records.
+    pub(crate) async fn emptied(self) -> Self {
+        // An embedded database may refuse to open a file that is still open.
+        drop((self.store, self.other));
+        self.hooks.emptied().await
+    }
+
     /// The rounds of a race, which is repeated so that the calls meet in many ways.
     pub(crate) fn rounds(&self, rounds: usize) -> impl Iterator<Item = usize> + use<> {
+        self.rounds_until(rounds, self.deadline)
+    }
+
+    #[cfg_attr(
+        not(feature = "__test"),
+        expect(clippy::unused_self, reason = "only this workspace shortens races")
+    )]
+    pub(crate) fn rounds_until(
+        &self,
+        rounds: usize,
+        deadline: Deadline,
+    ) -> impl Iterator<Item = usize> + use<> {
         #[cfg(feature = "__test")]
         let rounds = rounds.min(self.most_rounds);
-        self.in_time(0..rounds)
+        deadline.rounds(rounds)
     }
 
     /// The numbers of polls after which a call is paused or dropped.
     pub(crate) fn polls(&self) -> impl Iterator<Item = usize> + use<> {
-        let mut in_time = self.in_time(1..MOST_POLLS + 1);
+        let mut in_time = self.deadline.rounds(MOST_POLLS).map(|round| round + 1);
         let trail = Trail::current();
         (1..=MOST_POLLS).map_while(move |_| {
             // Unlike the rounds of a race, each number tries something else.
@@ -114,29 +154,11 @@ impl Bench {
         })
     }
 
-    /// Ends after half of the time limit, so that a slow store gets fewer rounds instead of a failure. The
-    /// first round is always made.
-    fn in_time(&self, rounds: Range<usize>) -> impl Iterator<Item = usize> + use<> {
-        let first = rounds.start;
-        let end = self.began + PATIENCE / 2;
-        rounds.take_while(move |round| *round == first || Instant::now() < end)
-    }
-
-    /// Says that the case is left out for lack of this hook.
-    pub(crate) fn skip(&self, hook: &'static str) {
-        Trail::current().say(&format!("skipped, since `Harness::{hook}` is false"));
-        lock(&self.skipped).push(hook);
-    }
-
-    pub(crate) fn skipped(&self) -> Vec<&'static str> {
-        lock(&self.skipped).clone()
-    }
-
     /// Damages a record. If the harness cannot, skips the case and returns `false`.
     pub(crate) async fn corrupt_record(&self, id: &KeyId) -> bool {
         let is_damaged = self.hooks.corrupt_record(id).await;
         if !is_damaged {
-            self.skip("corrupt_record");
+            Trail::current().skip("corrupt_record");
         }
         is_damaged
     }
@@ -165,7 +187,11 @@ impl Bench {
 
     /// The times that the store's clock can have shown since it showed `opened`.
     pub(crate) async fn window_since(&self, opened: SystemTime) -> Window {
-        Window { before: opened, after: self.now().await, understated: self.hooks.understatement() }
+        Window { before: opened, after: self.now().await, understated: self.understatement() }
+    }
+
+    pub(crate) fn understatement(&self) -> Duration {
+        self.hooks.understatement()
     }
 
     /// The record as another connection sees it.
@@ -180,6 +206,7 @@ impl Bench {
 
     /// As [`step`](Self::step), on another handle of the store.
     pub(crate) async fn step_on(&self, store: &Arc<dyn Admin>, step: Step) -> Reply {
+        Trail::current().suspect(None);
         let before = self.record(step.id()).await;
         let opened = self.now().await;
         let reply = step.call(&**store).await;
@@ -193,6 +220,7 @@ impl Bench {
 
     /// Makes calls on one key at the same time, on both handles, and returns the answers in the order of `steps`.
     pub(crate) async fn rush(&self, steps: &[Step]) -> Vec<Reply> {
+        Trail::current().suspect(Some(OVERLAP));
         let barrier = Arc::new(Barrier::new(steps.len()));
         let mut tasks = JoinSet::new();
         let mut runners: Vec<_> = steps.iter().cloned().enumerate().collect();

@@ -15,6 +15,7 @@ mod request;
 mod resolve;
 mod scene;
 mod storage;
+mod stress;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -34,7 +35,17 @@ pub struct Case {
     pub group: &'static str,
     /// The promise in one line.
     pub promise: &'static str,
-    pub(crate) run: for<'a> fn(&'a Bench) -> BoxFuture<'a, ()>,
+    pub(crate) run: fn(Bench) -> BoxFuture<'static, ()>,
+}
+
+/// The function of a case. The walks own their bench, because each needs an empty store.
+macro_rules! run {
+    (stress stress_of_random_calls_follows_the_state_functions) => {
+        |bench| Box::pin(stress::stress_of_random_calls_follows_the_state_functions(bench))
+    };
+    ($group:ident $name:ident) => {
+        |bench| Box::pin(async move { $group::$name(&bench).await })
+    };
 }
 
 /// Makes the list of cases, and the macro that makes a test of each. `$d` is a dollar sign.
@@ -45,7 +56,7 @@ macro_rules! list {
                 name: stringify!($name),
                 group: stringify!($group),
                 promise: $promise,
-                run: |bench: &Bench| Box::pin($group::$name(bench)),
+                run: run!($group $name),
             },
         )+)+];
 
@@ -428,5 +439,15 @@ list! { ($)
         admin_passes_a_damaged_record
             "`stuck` and `sweep` go on beyond a damaged record, and keep it until it has expired"
         admin_and_look_read_large_records "`look`, `stuck` and `sweep` treat a large record like a small one"
+    }
+    stress {
+        stress_of_claims_has_one_owner_at_a_time "a key that many callers pass on without a pause never has two owners"
+        stress_of_renewals_loses_none "of many writes to one record at the same time none overwrites another"
+        stress_of_dropped_writes_overwrites_no_later_one
+            "a dropped write happens before or after the next one, and never overwrites it"
+        stress_of_reads_sees_only_whole_writes "a read beside a write sees the record before it or after it"
+        stress_of_random_calls_follows_the_state_functions
+            "random calls, one at a time, give the answers and the records of the state functions"
+        stress_of_random_callers_has_an_order "some order of random calls at the same time explains all their answers"
     }
 }

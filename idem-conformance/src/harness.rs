@@ -69,6 +69,7 @@ pub trait Harness: Send + Sync + Sized + 'static {
     async fn second(&self) -> Arc<dyn Admin>;
 
     /// The same store without its records, if that is cheaper than a fresh one. Not called while a call is in progress.
+    /// The suite calls it between two walks, and the benchmark between two rounds.
     async fn emptied(self) -> Self {
         drop(self);
         Self::start().await
@@ -78,6 +79,8 @@ pub trait Harness: Send + Sync + Sized + 'static {
     ///
     /// Use it for a store with a cache in front that counts a lease from the time at which the claim was sent. Such a cache may
     /// understate the rest by at most the duration of a claim. No store may ever overstate the rest.
+    ///
+    /// If it is not zero, the cases of the group `stress` accept `InProgress` from the cache at any time.
     fn understatement(&self) -> Duration {
         Duration::ZERO
     }

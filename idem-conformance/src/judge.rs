@@ -4,17 +4,23 @@
 //! Every time that the step wrote must lie between the results for these two readings. Every time that the step does not write
 //! must stay exactly the same.
 
+mod differences;
 #[cfg(test)]
 mod tests;
 
 use std::time::{Duration, SystemTime};
 
-use idem_core::{
-    StoredResponse,
-    store::{AttemptId, ClaimOutcome, OperationId, Origin, Record, RepeatUntil, State},
-};
+use idem_core::store::{AttemptId, ClaimOutcome, OperationId, Origin, Record};
 
 use crate::step::{Random, Reply, Step};
+pub(crate) use differences::Wrong;
+use differences::{differences, of_responses};
+
+const ANSWER: &str =
+    "does the call pass the current record and the store's clock to `state`, and return its answer?";
+const ERROR: &str = "the store has failed, or reports its database's refusal as another kind of error.";
+const RECORD: &str = "is each write committed before it returns, under the name by which `find` reads it?";
+const IDS: &str = "does the store draw a random id for each new operation and each decision?";
 
 /// The store's clock before and after the step.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +31,19 @@ pub(crate) struct Window {
     pub(crate) understated: Duration,
 }
 
+impl Window {
+    /// Whether a cache may have given this reply in place of the store. A right store behind a cache is not
+    /// linearizable, since the cache may call a key busy for longer than it is.
+    pub(crate) fn may_be_stale(&self, reply: &Reply) -> bool {
+        !self.understated.is_zero()
+            && matches!(
+                reply,
+                Reply::Claim(Ok(ClaimOutcome::InProgress { retry_after }))
+                | Reply::Looked(Ok(Some(ClaimOutcome::InProgress { retry_after }))) if !retry_after.is_zero()
+            )
+    }
+}
+
 /// Checks whether these steps, one after the other from `before`, lead to `after` and to the given answers.
 ///
 /// `None` stands for an answer that was lost.
@@ -33,7 +52,7 @@ pub(crate) fn explain(
     history: &[(&Step, Option<&Reply>)],
     after: Option<&Record>,
     window: Window,
-) -> Result<(), String> {
+) -> Result<(), Wrong> {
     let mut early = before.cloned();
     let mut late = before.cloned();
     for (step, seen) in history {
@@ -45,11 +64,24 @@ pub(crate) fn explain(
         if let Some(seen) = seen
             && !agree(seen, &early_reply, &late_reply, window)
         {
-            return Err(format!("the answer is {seen:?} and must be {early_reply:?}"));
+            return Err(wrong_answer(seen, &early_reply));
         }
         fresh(old.as_ref(), early.as_ref(), step, &early_reply)?;
     }
     between(after, early.as_ref(), late.as_ref())
+}
+
+pub(crate) fn wrong_answer(seen: &Reply, expected: &Reply) -> Wrong {
+    let of_replay = match (seen, expected) {
+        (
+            Reply::Claim(Ok(ClaimOutcome::Completed(seen))),
+            Reply::Claim(Ok(ClaimOutcome::Completed(stored))),
+        ) => of_responses(seen, stored),
+        _ => None,
+    };
+    let cause = if seen.error().is_some() { ERROR } else { ANSWER };
+    of_replay
+        .unwrap_or_else(|| Wrong { seen: format!("the answer is {seen:?} and must be {expected:?}"), cause })
 }
 
 /// Checks whether the record lies between the two expected records.
@@ -57,14 +89,18 @@ pub(crate) fn between(
     found: Option<&Record>,
     early: Option<&Record>,
     late: Option<&Record>,
-) -> Result<(), String> {
+) -> Result<(), Wrong> {
     match (found, early, late) {
-        (Some(found), Some(early), Some(late)) => match differences(found, early, late) {
-            list if list.is_empty() => Ok(()),
-            list => Err(format!("the record is wrong: {}", list.join("; "))),
-        },
+        (Some(found), Some(early), Some(late)) => {
+            let all = differences(found, early, late);
+            let Some(first) = all.first() else { return Ok(()) };
+            let list: Vec<_> = all.iter().map(|wrong| wrong.seen.as_str()).collect();
+            Err(Wrong { seen: format!("the record is wrong: {}", list.join("; ")), cause: first.cause })
+        }
         (None, None, None) => Ok(()),
-        (found, early, _) => Err(format!("the record is {found:?} and must be {early:?}")),
+        (found, early, _) => {
+            Err(Wrong { seen: format!("the record is {found:?} and must be {early:?}"), cause: RECORD })
+        }
     }
 }
 
@@ -85,14 +121,17 @@ fn drawn(history: &[(&Step, Option<&Reply>)], seen: Option<&Reply>, after: Optio
 }
 
 /// Checks that new random values are really new.
-fn fresh(old: Option<&Record>, new: Option<&Record>, step: &Step, reply: &Reply) -> Result<(), String> {
+fn fresh(old: Option<&Record>, new: Option<&Record>, step: &Step, reply: &Reply) -> Result<(), Wrong> {
     let (Some(old), Some(new)) = (old, new) else { return Ok(()) };
     let wiped = reply.claim().is_some_and(|claim| claim.origin() == Origin::Expired);
     if wiped && new.operation == old.operation {
-        return Err("the new operation has the id of the old one".to_owned());
+        return Err(Wrong { seen: "the new operation has the id of the old one".to_owned(), cause: IDS });
     }
     if matches!(step, Step::Resolve(..)) && new.version > old.version && new.attempt == old.attempt {
-        return Err("the resolved record still has the old owner's attempt id".to_owned());
+        return Err(Wrong {
+            seen: "the resolved record still has the old owner's attempt id".to_owned(),
+            cause: IDS,
+        });
     }
     Ok(())
 }
@@ -146,80 +185,5 @@ fn same_outcome(seen: &ClaimOutcome, early: &ClaimOutcome, late: &ClaimOutcome, 
         ) => (early..=late).contains(&seen),
         (ClaimOutcome::Mismatch, ClaimOutcome::Mismatch, ClaimOutcome::Mismatch) => true,
         _ => false,
-    }
-}
-
-/// All fields of `seen` that do not lie between the two.
-fn differences(seen: &Record, early: &Record, late: &Record) -> Vec<String> {
-    // This pattern names every field, so the compiler reports a new field of the record here.
-    let Record {
-        id,
-        operation,
-        attempt,
-        token,
-        fingerprint,
-        state,
-        version,
-        checkpoint,
-        claimed_at,
-        lease_until,
-        repeat_until,
-        point,
-        request,
-        created_at,
-        expires_at,
-    } = seen;
-    let mut found = Differences(Vec::new());
-    found.same("id", id, &early.id);
-    found.same("operation", operation, &early.operation);
-    found.same("attempt", attempt, &early.attempt);
-    found.same("token", token, &early.token);
-    found.same("fingerprint", fingerprint, &early.fingerprint);
-    found.same("state", &answer(state), &answer(&early.state));
-    found.same("version", version, &early.version);
-    found.same("checkpoint", checkpoint, &early.checkpoint);
-    found.same("recovery point", point, &early.point);
-    found.same("request", request, &early.request);
-    found.between("claimed_at", *claimed_at, early.claimed_at, late.claimed_at);
-    found.between("lease_until", *lease_until, early.lease_until, late.lease_until);
-    found.between("created_at", *created_at, early.created_at, late.created_at);
-    found.between("expires_at", *expires_at, early.expires_at, late.expires_at);
-    match (state.ended_at(), early.state.ended_at(), late.state.ended_at()) {
-        (Some(seen), Some(early), Some(late)) => found.between("ended_at", seen, early, late),
-        (None, None, None) => {}
-        (seen, expected, _) => found.0.push(format!("ended_at is {seen:?}, not {expected:?}")),
-    }
-    match (repeat_until, early.repeat_until, late.repeat_until) {
-        (RepeatUntil::At(seen), RepeatUntil::At(early), RepeatUntil::At(late)) => {
-            found.between("repeat_until", *seen, early, late);
-        }
-        (seen, early, _) => found.same("repeat_until", seen, &early),
-    }
-    found.0
-}
-
-/// A state without its time.
-fn answer(state: &State) -> (&'static str, Option<&StoredResponse>) {
-    match state {
-        State::InProgress | State::Failed { .. } => (state.name(), None),
-        State::Completed { response, .. } => (state.name(), Some(response)),
-    }
-}
-
-struct Differences(Vec<String>);
-
-impl Differences {
-    fn same<T: PartialEq + std::fmt::Debug>(&mut self, field: &str, seen: &T, expected: &T) {
-        if seen != expected {
-            self.0.push(format!("{field} is {seen:?}, not {expected:?}"));
-        }
-    }
-
-    fn between(&mut self, field: &str, seen: SystemTime, early: SystemTime, late: SystemTime) {
-        if seen > late {
-            self.0.push(format!("{field} is {:?} too late", seen.duration_since(late).unwrap_or_default()));
-        } else if seen < early {
-            self.0.push(format!("{field} is {:?} too early", early.duration_since(seen).unwrap_or_default()));
-        }
     }
 }

@@ -45,19 +45,17 @@
 //!
 //! A case says so on standard error if it is skipped for lack of a hook, or still runs after 20 seconds. It
 //! fails after 2 minutes, unless the store blocks its thread: then you have to stop the test. A failure gives
-//! the name, the promise and what was seen, followed by the last input and the store's last errors with their
-//! causes:
+//! the name, the promise and what was seen, followed by the likely cause, the last input and the store's last errors:
 //!
 //! ```text
 //! lease_takeover_has_one_winner: of many callers that find the lease over exactly one takes the record over
 //!   more than one claim got the key: [Claim { … }, Claim { … }]
+//!   likely cause: these calls ran at the same time. Does each write read the record and then the clock, …
 //! ```
 //!
-//! Two more checks go further than the cases. Each is one more `#[test]` of one line.
-//! `lockstep::run::<Memory>(100, 60)` ([`lockstep::run`]) makes random calls, compares each with the state
-//! functions, and prints a short list of calls that shows the first difference. `linear::run::<Memory>(200)`
-//! ([`linear::run`]) runs a few callers on one key at the same time and looks for an order of their calls
-//! that explains all outcomes.
+//! The cases of the group `stress` make many calls at once or at random, for about two seconds each. So a slow store
+//! makes fewer of them, and a race that fails may pass at the next run. Two of them are short runs of [`lockstep::run`]
+//! and [`linear::run`], which you can call yourself for longer runs.
 //!
 //! [`cases`] lists the cases. `docs/reference/contract.md` and
 //! [`OutboxStore`](idem_core::outbox::OutboxStore) have the rules that they check. [`transactions!`] has more

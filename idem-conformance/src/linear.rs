@@ -4,7 +4,7 @@
 mod plan;
 mod play;
 mod search;
-mod show;
+pub(crate) mod show;
 #[cfg(test)]
 mod tests;
 
@@ -12,16 +12,13 @@ use std::{fmt, ops::Range, sync::Arc, time::Duration};
 
 use idem_core::store::Record;
 use plan::Answers;
-use play::{Op, play};
-use proptest::{
-    strategy::{Strategy, ValueTree},
-    test_runner::TestRunner,
-};
+pub(crate) use play::Op;
+use play::play;
 use search::{Closest, Seen, Verdict, search};
 
 use crate::{
     Harness, Tally,
-    bench::Bench,
+    bench::{Bench, OVERLAP},
     judge::Window,
     seed,
     suite::{guarded, runtime},
@@ -29,7 +26,7 @@ use crate::{
 };
 
 /// The number of histories that share a store. Each leaves a few records, and time passes for all of them.
-const SHARE: usize = 100;
+pub(crate) const SHARE: usize = 100;
 /// The limit of steps for one search. Of 5,000 histories of the memory store none took more than 164 steps.
 const STEPS: usize = 100_000;
 
@@ -40,7 +37,10 @@ const STEPS: usize = 100_000;
 /// releases, checkpoints, ends, decisions, looks and sweeps. The key is free, claimed, past its lease, with a
 /// start record, in doubt, released, completed or expired. Some replies and requests are lost, and some calls
 /// arrive late: a call that returned `Unknown` may have been done at any time after its start, or never. A
-/// call that returned before another call began must come first. Time passes only between histories.
+/// call that returned before another call began must come first. Time passes only between histories. If
+/// [`Harness::understatement`] is not zero, a cache may answer `InProgress` at any time.
+///
+/// [`suite!`](crate::suite!) runs up to 100 histories. Call this function for more, or to repeat a seed.
 ///
 /// The same seeds give the same callers, but not the same history. Seeds count from 0. `IDEM_LINEAR_SEED` sets another first
 /// seed, and `IDEM_LINEAR_HISTORIES` sets the number of histories. The returned tally lets a test check that calls did overlap.
@@ -77,9 +77,13 @@ pub fn check<H: Harness>(seeds: Range<u64>) -> Result<Tally, Unexplained> {
     })
 }
 
+/// One history of a case of the suite.
+pub(crate) async fn on_bench(bench: &Bench, seed: u64) -> Result<(), Unexplained> {
+    history(bench, seed, &mut Tally::default()).await.map_err(|why| Unexplained { seed, why })
+}
+
 async fn history(bench: &Bench, seed: u64, tally: &mut Tally) -> Result<(), String> {
-    let mut runner = TestRunner::new(seed::config(seed));
-    let (opening, callers) = plan::plan().new_tree(&mut runner).expect("a plan").current();
+    let (opening, callers) = seed::draw(&plan::plan(), seed);
     let id = bench.id();
     let claim = opening.arrange(bench, &id).await;
     let handles = [Arc::clone(&bench.store), Arc::clone(&bench.other)];
@@ -110,7 +114,7 @@ fn overlap(one: &Op, other: &Op) -> bool {
 }
 
 /// Explains a history, or returns its shortest beginning that has no explanation.
-fn explain(before: Option<&Record>, ops: &[Op], window: Window) -> Result<(), String> {
+pub(crate) fn explain(before: Option<&Record>, ops: &[Op], window: Window) -> Result<(), String> {
     let verdict = |until| search(before, &cut(ops, until), window, STEPS);
     match verdict(u64::MAX) {
         Verdict::Linearizable => return Ok(()),
@@ -154,7 +158,12 @@ impl std::error::Error for Unexplained {}
 impl fmt::Display for Unexplained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "no order of these calls on one key explains the answers; {}", self.why.trim_end())?;
-        write!(f, "IDEM_LINEAR_SEED={} IDEM_LINEAR_HISTORIES=1 runs the same callers again.", self.seed)
+        writeln!(f, "  likely cause: {OVERLAP}")?;
+        write!(
+            f,
+            "With IDEM_LINEAR_SEED={} IDEM_LINEAR_HISTORIES=1, `linear::run` runs the same callers again.",
+            self.seed
+        )
     }
 }
 

@@ -9,6 +9,7 @@ mod world;
 use std::{fmt, ops::Range};
 
 use walk::Walker;
+pub(crate) use walk::on_bench;
 
 use crate::{Harness, Tally, seed};
 
@@ -21,7 +22,10 @@ use crate::{Harness, Tally, seed};
 ///
 /// If a record shows the time of the store's clock, its other times may differ from that time by the duration of the call,
 /// because a store may read its clock twice. Times that a call does not write must not change. The walk stays 7 seconds away from
-/// each end of a lease, of a retention and of a time for repeating, so a slow machine changes nothing.
+/// each end of a lease, of a retention and of a time for repeating, so a slow machine changes nothing. If
+/// [`Harness::understatement`] is not zero, a cache may answer `InProgress` at any time, which the tally counts as `"stale"`.
+///
+/// [`suite!`](crate::suite!) makes up to 30 walks of 40 calls. Call this function for more, or to shorten a walk that fails.
 ///
 /// The same seeds give the same walks for every store. Seeds count from 0. `IDEM_LOCKSTEP_SEED` sets another first seed, and
 /// `IDEM_LOCKSTEP_WALKS` sets the number of walks. The returned tally lets a test check that its walks covered everything.

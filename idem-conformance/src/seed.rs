@@ -2,7 +2,10 @@
 
 use std::env;
 
-use proptest::test_runner::{Config, RngAlgorithm, RngSeed};
+use proptest::{
+    strategy::{Strategy, ValueTree as _},
+    test_runner::{Config, RngAlgorithm, RngSeed, TestRunner},
+};
 
 /// Draws one value from `seed` alone. Writes no files.
 pub(crate) fn config(seed: u64) -> Config {
@@ -14,6 +17,11 @@ pub(crate) fn config(seed: u64) -> Config {
         failure_persistence: None,
         ..Config::default()
     }
+}
+
+pub(crate) fn draw<S: Strategy>(strategy: &S, seed: u64) -> S::Value {
+    let tree = strategy.new_tree(&mut TestRunner::new(config(seed)));
+    tree.unwrap_or_else(|why| panic!("no calls could be drawn: {why}")).current()
 }
 
 /// The number in this environment variable.

@@ -48,9 +48,8 @@ impl Case {
     pub async fn __run_on(&self, start: impl Future<Output: Harness> + Send) -> Vec<&'static str> {
         let mut skipped = Vec::new();
         let trial = async {
-            let bench = Bench::on(start.await).await;
-            (self.run)(&bench).await;
-            skipped = bench.skipped();
+            (self.run)(Bench::on(start.await).await).await;
+            skipped = Trail::current().skipped();
         };
         judge(self.name, self.promise, Box::pin(trial)).await;
         skipped

@@ -23,6 +23,10 @@ pub(crate) struct Trail {
     input: Mutex<String>,
     /// The last one of each kind, so that an expected refusal does not hide a failure.
     errors: Mutex<BTreeMap<&'static str, String>>,
+    /// The likely cause of a failure at this point of the case.
+    suspicion: Mutex<Option<&'static str>>,
+    /// The hooks for lack of which the case was skipped.
+    skipped: Mutex<Vec<&'static str>>,
     is_cut_short: AtomicBool,
 }
 
@@ -40,6 +44,20 @@ impl Trail {
         *lock(&self.input) = format!("\n  last input: {input}");
     }
 
+    pub(crate) fn suspect(&self, cause: Option<&'static str>) {
+        *lock(&self.suspicion) = cause;
+    }
+
+    /// Says that the case is left out for lack of this hook.
+    pub(crate) fn skip(&self, hook: &'static str) {
+        self.say(&format!("skipped, since `Harness::{hook}` is false"));
+        lock(&self.skipped).push(hook);
+    }
+
+    pub(crate) fn skipped(&self) -> Vec<&'static str> {
+        lock(&self.skipped).clone()
+    }
+
     pub(crate) fn error(&self, error: &StoreError) {
         let kind = error.kind().name();
         lock(&self.errors).insert(kind, format!("\n  last error of the kind {kind}: {}", causes(error)));
@@ -50,7 +68,9 @@ impl Trail {
     }
 
     pub(crate) fn lines(&self) -> String {
-        format!("{}{}", lock(&self.input), self.errors())
+        let cause =
+            lock(&self.suspicion).map(|cause| format!("\n  likely cause: {cause}")).unwrap_or_default();
+        format!("{cause}{}{}", lock(&self.input), self.errors())
     }
 
     /// Not `eprintln!`, whose output the test runner shows only after a failure.

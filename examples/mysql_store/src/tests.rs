@@ -93,16 +93,6 @@ mod suite {
 }
 
 #[test]
-fn goes_in_step_with_the_state_functions() {
-    conformance::lockstep::run::<MySqlHarness>(50, 60);
-}
-
-#[test]
-fn every_history_is_explained_by_an_order_of_its_calls() {
-    conformance::linear::run::<MySqlHarness>(200);
-}
-
-#[test]
 #[ignore = "a measurement"]
 fn benchmark() {
     conformance::benchmark::run::<MySqlHarness>();

@@ -22,7 +22,7 @@ async fn drop_after<T>(polls: usize, call: impl Future<Output = T>) -> Option<T>
 }
 
 /// Polls a call this often, and leaves it paused. Returns the answer if the call had ended by then.
-pub(super) async fn advance<F: Future>(polls: usize, mut call: Pin<&mut F>) -> Option<F::Output> {
+pub(super) async fn advance<F: Future + ?Sized>(polls: usize, mut call: Pin<&mut F>) -> Option<F::Output> {
     let mut polled = 0;
     poll_fn(|context| {
         if polled == polls {
@@ -57,7 +57,7 @@ async fn dropped_at_each_poll(bench: &Bench, scene: Scene) {
         let verdicts = histories.map(|history| explain(before.as_ref(), history, after.as_ref(), window));
         assert!(
             verdicts.iter().any(Result::is_ok),
-            "{scene:?} dropped after {polls} polls and sent again: {verdicts:#?}\n  answer: {again:?}\n  record before: {before:?}\n  record after: {after:?}"
+            "{scene:?} dropped after {polls} polls and sent again: {verdicts:#?}\n  answer: {again:?}\n  record before: {before:?}\n  record after: {after:?}\n  likely cause: does the call write in several steps, or leave a lock or a transaction open when it is dropped?"
         );
         assert_eq!(again.error(), None, "{scene:?} dropped after {polls} polls and sent again");
         if finished {

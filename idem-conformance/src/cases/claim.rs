@@ -20,6 +20,7 @@ pub(super) use super::storage::{
 use crate::{
     bench::{Bench, LEASE, MARGIN, RETENTION, answer, body, key, point, request, request_of},
     step::{Reply, Step},
+    trail::Trail,
 };
 
 pub(super) async fn claim_first_takes_the_key(bench: &Bench) {
@@ -360,6 +361,11 @@ pub(super) async fn one_winner(bench: &Bench, id: &idem_core::KeyId, callers: us
             }
             _ => false,
         };
+        if matches!(&reply, Reply::Claim(Ok(ClaimOutcome::InProgress { retry_after })) if *retry_after > LEASE)
+        {
+            Trail::current()
+                .suspect(Some("is the clock read before the lock is taken, or before the record is read?"));
+        }
         assert!(fits, "a loser must get the rest of the lease, at most {LEASE:?}, and got {reply:?}");
     }
 }

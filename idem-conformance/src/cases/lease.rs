@@ -11,6 +11,7 @@ use super::claim::{one_winner, rest_of_lease};
 use crate::{
     bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, point, request, request_for},
     step::{Reply, Step},
+    trail::Trail,
 };
 
 pub(super) async fn lease_live_is_not_taken_over(bench: &Bench) {
@@ -208,7 +209,7 @@ pub(super) async fn lease_runs_in_real_time(bench: &Bench) {
     // Less than the offset of any time zone.
     const SKEW: Duration = Duration::from_mins(10);
     if !bench.has_real_clock {
-        return bench.skip("has_real_clock");
+        return Trail::current().skip("has_real_clock");
     }
     let (began, first) = (SystemTime::now(), bench.now().await);
     tokio::time::sleep(PAUSE).await;

@@ -30,11 +30,11 @@ use crate::{
 };
 
 /// The limit with which a worker lists and sweeps.
-const LIMIT: u32 = 1000;
+pub(super) const LIMIT: u32 = 1000;
 
 /// Repeats a call after `Unavailable` or `Unknown`, for longer than any case holds a lock.
 #[expect(clippy::disallowed_methods, reason = "a store may refuse at once while a row is locked")]
-async fn insist<T, F>(call: impl Fn() -> F) -> Result<T, StoreErrorKind>
+pub(super) async fn insist<T, F>(call: impl Fn() -> F) -> Result<T, StoreErrorKind>
 where
     F: Future<Output = Result<T, StoreError>>,
 {
@@ -56,7 +56,7 @@ where
 }
 
 /// Makes eight calls at a time: enough for a store with high latency, and few enough for a small pool.
-async fn several<F: Future>(calls: Vec<F>) -> Vec<F::Output> {
+pub(super) async fn several<F: Future>(calls: Vec<F>) -> Vec<F::Output> {
     stream::iter(calls).buffered(8).collect().await
 }
 
@@ -65,7 +65,7 @@ fn named(id: &KeyId) -> String {
 }
 
 /// Claims a key that was never used.
-async fn take(store: &dyn Admin, request: &ClaimRequest) -> Claim {
+pub(super) async fn take(store: &dyn Admin, request: &ClaimRequest) -> Claim {
     match insist(|| store.claim(request)).await {
         Ok(ClaimOutcome::Claimed(claim)) => claim,
         other => panic!(
@@ -79,7 +79,7 @@ async fn complete(store: &dyn Admin, owner: &Claim, response: &StoredResponse) {
     insist(|| store.complete(owner, response, RETENTION)).await.expect("the owner completes");
 }
 
-async fn find(bench: &Bench, id: &KeyId) -> Option<Record> {
+pub(super) async fn find(bench: &Bench, id: &KeyId) -> Option<Record> {
     insist(|| bench.other.find(id)).await.expect("find answers")
 }
 

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use idem_core::store::Claim;
+use idem_core::store::{Claim, RepeatUntil, State};
 
 use super::*;
 use crate::bench::{LEASE, MARGIN, RETENTION, answer, asked, key, point, request};
@@ -21,7 +21,7 @@ fn record() -> Record {
 #[test]
 fn every_field_of_a_record_is_compared() {
     let seen = record();
-    assert_eq!(differences(&seen, &seen, &seen), Vec::<String>::new());
+    assert_eq!(differences(&seen, &seen, &seen).len(), 0);
     let later = seen.claimed_at + MARGIN;
     let spoilt: [fn(&mut Record, SystemTime); 18] = [
         |record, _| record.id = key("s", "other"),

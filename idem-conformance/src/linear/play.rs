@@ -22,15 +22,27 @@ use crate::{
 /// One call of a history. Its start and end are counters, not times: a call that returned at 7 was over before another call began
 /// at 8.
 #[derive(Debug)]
-pub(super) struct Op {
+pub(crate) struct Op {
     pub(super) caller: usize,
-    pub(super) step: Step,
+    pub(crate) step: Step,
     pub(super) begun: u64,
     /// The answer and the moment of its arrival. `None`: the outcome is unknown.
     pub(super) reply: Option<(Reply, u64)>,
 }
 
 impl Op {
+    /// The first call of a history, which was dropped.
+    pub(crate) fn unanswered(step: Step) -> Self {
+        Self { caller: 0, step, begun: 0, reply: None }
+    }
+
+    /// A call that began after so many others had ended or were dropped.
+    pub(crate) fn after(others: usize, step: Step, reply: Reply) -> Self {
+        let begun = 2 * others as u64;
+        let reply = (reply.error() != Some(StoreErrorKind::Unknown)).then_some((reply, begun + 1));
+        Self { caller: 1, step, begun, reply }
+    }
+
     /// The answer and the moment of its arrival, if it had arrived by `until`.
     pub(super) fn reply_by(&self, until: u64) -> Option<(&Reply, u64)> {
         self.reply.as_ref().filter(|(_, end)| *end <= until).map(|(reply, end)| (reply, *end))

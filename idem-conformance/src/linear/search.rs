@@ -133,8 +133,10 @@ impl Search<'_> {
     fn after(&self, number: usize, place: &Place) -> Result<Option<Place>, String> {
         let call = self.calls[number];
         let reply = call.reply.map(|(reply, _)| reply);
-        if reply.is_some_and(|reply| reply.error() == Some(StoreErrorKind::Unavailable)) {
-            // The store says that it did not do the call. It may say so at any time.
+        if reply.is_some_and(|reply| {
+            reply.error() == Some(StoreErrorKind::Unavailable) || self.window.may_be_stale(reply)
+        }) {
+            // The store or its cache says that the call was not done. They may say so at any time.
             return Ok(Some(place.clone()));
         }
         let place = self.named(place, reply);

@@ -33,7 +33,7 @@ pub(super) fn step(step: &Step) -> String {
     }
 }
 
-pub(super) fn reply(reply: &Reply) -> String {
+pub(crate) fn reply(reply: &Reply) -> String {
     match reply {
         Reply::Claim(Ok(ClaimOutcome::Claimed(claim))) => {
             format!(
@@ -60,7 +60,7 @@ pub(super) fn reply(reply: &Reply) -> String {
     }
 }
 
-pub(super) fn record(record: Option<&Record>) -> String {
+pub(crate) fn record(record: Option<&Record>) -> String {
     let Some(record) = record else { return "no record".to_owned() };
     let answer = match &record.state {
         State::Completed { response, .. } => format!(" with {}", text(response)),
@@ -92,5 +92,5 @@ fn id(bytes: [u8; 16]) -> String {
 
 /// Callers write a mark of their own into their answers, so the mark shows the author.
 fn text(response: &StoredResponse) -> String {
-    format!("{:?}", String::from_utf8_lossy(response.body()))
+    format!("\"{:.40}\"", response.body().escape_ascii().to_string())
 }

@@ -26,9 +26,8 @@ use super::{
     world::{Action, World},
 };
 use crate::{
-    Harness,
-    bench::key,
-    judge::{Window, agree, between},
+    bench::{Bench, key},
+    judge::{Window, agree, between, wrong_answer},
     step::{Random, Reply, Step},
     trail::causes,
 };
@@ -105,9 +104,9 @@ impl Model {
     }
 
     /// Makes the call on both sides and compares them. Returns the name of the call and its outcome.
-    pub(super) async fn go<H: Harness>(
+    pub(super) async fn go(
         &mut self,
-        harness: &H,
+        bench: &Bench,
         next: &ActOnHandle,
     ) -> Result<(&'static str, &'static str), String> {
         let action = self.world.action(&next.act, self.clock.shown);
@@ -118,7 +117,7 @@ impl Model {
             Action::Sweep(limit) => ("sweep", self.sweep(*limit, &*store).await?),
             Action::Stuck(limit) => ("stuck", self.stuck(*limit, &*store).await?),
             Action::Elapse(by) => {
-                self.elapse(harness, *by).await?;
+                self.elapse(bench, *by).await?;
                 ("elapse", "ok")
             }
             Action::Nothing => ("nothing", "ok"),
@@ -154,7 +153,10 @@ impl Model {
         let (early, early_reply) = step.decide(before.clone(), window.before, &drawn);
         let (late, late_reply) = step.decide(before, window.after, &drawn);
         if !agree(&reply, &early_reply, &late_reply, window) {
-            return Err(format!("the answer is {reply:?} and must be {early_reply:?}"));
+            if window.may_be_stale(&reply) && !wrote {
+                return Ok("stale");
+            }
+            return Err(wrong_answer(&reply, &early_reply).into());
         }
         between(after.as_ref(), early.as_ref(), late.as_ref())?;
         self.world.put(&id, after);
@@ -247,8 +249,8 @@ impl Model {
 
     /// Lets time pass. A harness moves its clock forward or every stored time back. The pace record shows which of the two it
     /// does.
-    pub(super) async fn elapse<H: Harness>(&mut self, harness: &H, by: Duration) -> Result<(), String> {
-        harness.elapse(by).await;
+    pub(super) async fn elapse(&mut self, bench: &Bench, by: Duration) -> Result<(), String> {
+        bench.elapse(by).await;
         let pace_record =
             look(&*self.handles[0], &self.pace_key).await?.ok_or("the pace record is missing")?;
         let expected = self.world.records.get(&self.pace_key).map(|record| record.claimed_at);

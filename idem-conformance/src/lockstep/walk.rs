@@ -1,6 +1,11 @@
 //! One walk, and the search for a shorter walk after a failure.
 
-use std::{cell::RefCell, sync::atomic::Ordering, time::Duration};
+use std::{
+    cell::RefCell,
+    marker::PhantomData,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
 use proptest_state_machine::ReferenceStateMachine;
@@ -8,7 +13,9 @@ use tokio::{runtime::Runtime, time::Instant};
 
 use super::{Difference, act::ActOnHandle, draw::ModelWalk, model::Model};
 use crate::{
-    Harness, Tally, seed,
+    Harness, Tally,
+    bench::Bench,
+    seed,
     suite::{guarded, runtime},
     trail::Trail,
 };
@@ -20,7 +27,8 @@ const CUTTING: Duration = Duration::from_mins(2);
 pub(super) struct Walker<H> {
     runtime: Runtime,
     /// The store of the last walk.
-    kept: RefCell<Option<H>>,
+    kept: RefCell<Option<Bench>>,
+    harness: PhantomData<H>,
     /// The answers in all walks so far.
     pub(super) tally: RefCell<Tally>,
 }
@@ -34,7 +42,7 @@ struct Failure {
 
 impl<H: Harness> Walker<H> {
     pub(super) fn new() -> Self {
-        Self { runtime: runtime(), kept: RefCell::new(None), tally: RefCell::default() }
+        Self { runtime: runtime(), kept: RefCell::new(None), harness: PhantomData, tally: RefCell::default() }
     }
 
     /// The walk of this seed. After a failure, many more and ever shorter walks.
@@ -89,12 +97,12 @@ impl<H: Harness> Walker<H> {
         let mut tally = self.tally.borrow_mut();
         let trail = Trail::of("lockstep");
         let walk = async {
-            let harness = match self.kept.take() {
+            let bench = match self.kept.take() {
                 Some(kept) => kept.emptied().await,
-                None => H::start().await,
+                None => Bench::on(H::start().await).await,
             };
-            let walked = go(&harness, moves, called, &mut calls, &mut tally).await;
-            self.kept.replace(Some(harness));
+            let walked = go(&bench, moves, called, &mut calls, &mut tally).await;
+            self.kept.replace(Some(bench));
             walked
         };
         let walked = self.runtime.block_on(guarded(&trail, Box::pin(walk))).flatten();
@@ -109,24 +117,38 @@ impl<H> Drop for Walker<H> {
     }
 }
 
-async fn go<H: Harness>(
-    harness: &H,
+/// One walk of a case of the suite, on an empty store. A case has no time to shorten it.
+pub(crate) async fn on_bench(bench: &Bench, seed: u64, steps: usize) -> Result<(), String> {
+    let (_, moves, _) = seed::draw(&ModelWalk::sequential_strategy(steps), seed);
+    let mut calls = Vec::new();
+    go(bench, &moves, || {}, &mut calls, &mut Tally::default()).await.map_err(|why| {
+        format!(
+            "{why}\n  after these calls to an empty store:\n    {}\n  With IDEM_LOCKSTEP_SEED={seed}, \
+             `lockstep::run::<YourHarness>(1, {steps})` shortens this list.",
+            calls.join("\n    ")
+        )
+    })
+}
+
+async fn go(
+    bench: &Bench,
     moves: &[ActOnHandle],
     called: impl Fn(),
     calls: &mut Vec<String>,
     tally: &mut Tally,
 ) -> Result<(), String> {
-    let mut model = Model::start([harness.store(), harness.second().await], harness.understatement()).await?;
+    let mut model =
+        Model::start([&bench.store, &bench.other].map(Arc::clone), bench.understatement()).await?;
     for next in moves {
         called();
         if let Some(by) = model.too_close() {
             calls.push(format!("Elapse({by:?}), so that no end comes during the next call"));
-            model.elapse(harness, by).await?;
+            model.elapse(bench, by).await?;
         }
         // The answer is added once it has arrived. If it never arrives, the list shows the call alone.
         let number = calls.len();
         calls.push(format!("{next:?}"));
-        let (call, reply) = model.go(harness, next).await?;
+        let (call, reply) = model.go(bench, next).await?;
         calls[number] = format!("{next:?}: {reply}");
         tally.count(call, reply);
     }

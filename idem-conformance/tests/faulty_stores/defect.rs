@@ -103,7 +103,7 @@ defects! {
     TakeoverSkipsMark "takes over without checking for a mark again" [lease_takeover_stops_at_a_mark]
     TakeoverSkipsState "takes over without checking whether the record has ended meanwhile" [fence_decides_between_end_and_takeover]
     TakeoverHandsOverOldRead "returns the recovery point that it read before its write" [lease_takeover_hands_over_what_its_write_saw]
-    RenewWithoutCompare "checks the fence first, and then renews without it" [lease_renewal_races_a_takeover]
+    RenewWithoutCompare "checks the fence first, and then renews without it" [lease_renewal_races_a_takeover stress_of_random_callers_has_an_order]
     CheckpointWithoutCompare "checks the fence first, and then writes the checkpoint without it" [fence_stops_a_late_checkpoint]
     CompleteWithoutCompare "checks the fence first, and then completes without it" [fence_decides_between_end_and_takeover]
     ReleaseWithoutCompare "checks the fence first, and then releases without it" [fence_decides_between_release_and_takeover]
@@ -138,7 +138,7 @@ defects! {
         [replay_lasts_as_long_as_retention claim_of_an_expired_record_starts_anew
          fingerprint_of_an_expired_record_is_not_compared]
     InProgressExpires "wipes an operation in progress once its retention is over" [claim_never_expires_what_is_in_progress]
-    TakeoverKeepsToken "takes over with the token of the previous owner" [lease_takeovers_count_the_owners fence_after_a_takeover_is_lost]
+    TakeoverKeepsToken "takes over with the token of the previous owner" [lease_takeovers_count_the_owners fence_after_a_takeover_is_lost stress_of_random_calls_follows_the_state_functions]
     RetryKeepsToken "retries with the token of the previous owner" [fence_after_a_retry_is_lost fence_tokens_only_grow]
     TakeoverStartsAnew "takes over as a new operation" [lease_takeover_keeps_the_operation]
     TakeoverIgnoresFingerprint "takes over for another request" [fingerprint_of_another_request_takes_nothing_over]

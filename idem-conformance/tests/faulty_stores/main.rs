@@ -12,6 +12,8 @@ mod fault;
 #[expect(clippy::wildcard_enum_match_arm, reason = "the enum of rows is open")]
 mod lifecycle;
 #[cfg(test)]
+mod locks;
+#[cfg(test)]
 mod reports;
 mod rows;
 mod rules;
@@ -69,7 +71,7 @@ fn the_store_without_a_defect_goes_in_step_with_the_state_functions() {
 fn each_case_has_a_wrong_store() {
     let of_rules = Defect::ALL.iter().flat_map(|defect| defect.killers());
     let of_storage = storage::Mistake::ALL.iter().flat_map(|mistake| mistake.killers());
-    let killers: Vec<_> = of_rules.chain(of_storage).collect();
+    let killers: Vec<_> = of_rules.chain(of_storage).chain(locks::KILLERS).collect();
     let has_one = |name: &&str| killers.contains(&name);
     let others: Vec<_> = cases().iter().map(|case| case.name).filter(|name| !has_one(name)).collect();
     assert_eq!(others, [reports::REAL_TIME]);

@@ -21,7 +21,7 @@ use idem_core::{
 use idem_memory::{ManualClock, MemoryStore};
 use idem_test_helpers::{Hook, Hooked, panics::message};
 
-use crate::{Defect, Verdict, trial, wrong};
+use crate::{Defect, TRIES, Verdict, trial, wrong};
 
 /// The case whose faulty stores are here, because they need a real clock.
 pub(crate) const REAL_TIME: &str = "lease_runs_in_real_time";
@@ -162,10 +162,15 @@ fn a_failure_shows_the_input_and_the_rule() {
         (Defect::ScopeCut, "(1023 bytes)"),
         (Defect::ScopeFoldsCase, r#"in the scope "T""#),
         (Defect::AnsweredBeforeWritten, "uncommitted"),
+        (Defect::BodyCut, "(65535 bytes in all)\n  likely cause: is the column or the value too short"),
+        (Defect::BodyAsText, "came back as \""),
+        (Defect::HeadersInMap, "likely cause: are the headers kept in a map"),
+        (Defect::LeaseWrittenByAppClock, "likely cause: does the store use the database's clock"),
+        (Defect::CheckThenInsert, "likely cause: these calls ran at the same time"),
     ] {
-        let Verdict::Rejected(why) = trial::run(wrong(defect), defect.killers()[0]) else {
-            panic!("{defect:?}")
-        };
+        let verdict =
+            (0..TRIES).map(|_| trial::run(wrong(defect), defect.killers()[0])).find(Verdict::is_rejected);
+        let Some(Verdict::Rejected(why)) = verdict else { panic!("{defect:?}") };
         assert!(why.contains(words), "{why}");
     }
 }

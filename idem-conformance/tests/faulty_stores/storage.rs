@@ -117,6 +117,8 @@ fn a_store_with_a_ttl_on_ended_records_passes() {
 fn is_rejected(mistake: Mistake) {
     // The cases about the rules take most of the time, so they run only with `IDEM_ROUNDS=all`.
     let is_chosen = |case: &str| rounds(Mistake::ALL.iter().any(|it| it.killers().contains(&case)), true);
+    // Whether a case under stress also rejects it is chance.
+    let is_chosen = |case: &str| is_chosen(case) && !case.starts_with("stress_");
     let failures = failures(Design { mistake: Some(mistake), ..Design::default() }, is_chosen);
     let mut failed: Vec<_> = failures.iter().map(|(case, _)| *case).collect();
     let mut killers = mistake.killers().to_vec();

@@ -59,7 +59,8 @@ mod postgres_behind_hints {
 
 #[test]
 fn a_store_behind_hints_goes_in_step_with_the_state_functions() {
-    println!("{}", lockstep::run::<Layered<Memory, Healthy>>(rounds(20, 60), 60));
+    let tally = lockstep::run::<Layered<Memory, Healthy>>(rounds(20, 60), 60);
+    assert_eq!(tally.of("claim", "stale") + tally.of("look", "stale"), 0, "{tally}");
 }
 
 /// While an end is committed, one caller may get the answer and the next one a hint. So these callers ask again after a hint.

@@ -90,9 +90,13 @@ pub(in crate::cases) async fn resolve_log_keeps_the_longest_texts(bench: &Bench)
         drop(abandon(bench, &id).await);
         let decided = Decided::new(by, reason).expect("a valid entry");
         decide(bench, &id, &Decision::NotDone, &decided).await;
+        let log = logged(bench, &id).await;
+        let found: Vec<_> = log.iter().map(|entry| [entry.decided.by(), entry.decided.reason()]).collect();
+        let stored = [decided.by(), decided.reason()];
         assert!(
-            logged(bench, &id).await.iter().map(|entry| &entry.decided).eq([&decided]),
-            "the name or the reason has changed: is its column too short, or not for all of UTF-8?"
+            found == [stored],
+            "the name and the reason were stored as {stored:?}, and came back as {found:?}\n  likely cause: is a \
+             column too short or not for all of UTF-8, or is a tab or a line break not escaped?"
         );
     }
 }

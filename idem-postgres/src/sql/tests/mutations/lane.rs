@@ -116,7 +116,8 @@ pub(super) fn cases_of(statement: &str) -> Vec<&'static str> {
     if !scripts.is_empty() {
         return scripts;
     }
-    let suite = idem_conformance::cases().iter().map(|case| case.name);
+    // A killer has to fail in every run, and these cases depend on chance.
+    let suite = idem_conformance::cases().iter().filter(|case| case.group != "stress").map(|case| case.name);
     // This case only waits for a TTL, which no statement sets.
     let suite = suite.filter(|name| *name != "claim_in_progress_has_no_ttl");
     suite.chain(OF_OUR_OWN.iter().map(|(name, _)| *name)).chain([OF_TOMBSTONES]).collect()
