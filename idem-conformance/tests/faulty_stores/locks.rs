@@ -139,7 +139,7 @@ mistakes! {
         stress_of_reads_sees_only_whole_writes "deleted and inserted again"
     a_scan_trips_over_a_vanished_file File ScanTripsOverVanishedFile
         stress_of_reads_sees_only_whole_writes "an entry vanishes"
-    the_clock_is_read_before_the_lock File ClockBeforeLock
+    the_clock_is_read_before_the_lock Service ClockBeforeLock
         claim_of_many_has_one_winner "the clock read before the lock"
     the_log_escapes_no_tab File LogEscapesNoTab
         resolve_log_keeps_the_longest_texts r#"%\t|,;\r\n 💶 "], and came back as [[" café 💶 ", "'\"\\{}%"]]"#

@@ -185,5 +185,9 @@ async fn the_table_compares_with_the_first_durable_store_and_the_json_with_the_f
         3,
         "{text}"
     );
-    assert_eq!(report.json().matches(r#""is_noise":true"#).count(), 0, "{}", report.json());
+    // Only replays are slow in the first store.
+    let json: serde_json::Value = serde_json::from_str(&report.json()).unwrap();
+    let is_replay_of_two = |it: &&serde_json::Value| it["store"] == "two" && it["workload"] == "replays";
+    let replays = json["measurements"].as_array().unwrap().iter().find(is_replay_of_two).unwrap();
+    assert!(replays["ratio"].as_f64() > Some(1.2) && replays["is_noise"] == false, "{json}");
 }

@@ -81,12 +81,13 @@ impl Files {
         let mut log = entry.is_some().then(|| self.log.lock().unwrap());
         let path = self.record_path(&record.id);
         if self.makes(Mistake::OverwritesInPlace) {
-            fs::write(path, record.encode()).unwrap();
+            write_durably(&path, record);
         } else {
             let temporary = self.folder.path().join(OperationId::random().to_string());
-            fs::write(&temporary, record.encode()).unwrap();
+            write_durably(&temporary, record);
             if self.makes(Mistake::DeletesAndInserts) {
                 let _was_there = fs::remove_file(&path);
+                round_trip();
             }
             fs::rename(temporary, path).unwrap();
         }
@@ -160,14 +161,15 @@ impl Files {
                 result
             }
             Lock::Service => {
+                round_trip();
                 while !self.held.lock().unwrap().insert(id.clone()) {
-                    thread::yield_now();
+                    round_trip();
                 }
                 let result = work();
                 self.held.lock().unwrap().remove(id);
                 if self.makes(Mistake::UnlocksTwice) {
-                    // A round trip later, as from the guard of a lock that was also freed by hand.
-                    thread::yield_now();
+                    // As from the guard of a lock that was also freed by hand.
+                    round_trip();
                     self.held.lock().unwrap().remove(id);
                 }
                 result
@@ -188,6 +190,18 @@ impl Files {
     fn lock_path(&self, id: &KeyId) -> PathBuf {
         self.folder.path().join(format!("{}.lock", self.number(id)))
     }
+}
+
+/// The folder is in memory. Without the wait of a disk, calls on a busy machine would hardly ever overlap.
+fn write_durably(path: &Path, record: &Record) {
+    let bytes = record.encode();
+    fs::write(path, &bytes).unwrap();
+    thread::sleep(Duration::from_micros(100 + bytes.len() as u64 / 500));
+}
+
+/// Takes up to a quarter of a millisecond, as in a data centre.
+fn round_trip() {
+    thread::sleep(Duration::from_micros(OperationId::random().to_bytes()[15].into()));
 }
 
 fn read(path: &Path) -> Result<Option<Record>, StoreError> {

@@ -110,7 +110,7 @@ pub(super) const SUBTLE: &[Planted] = &[
     (
         Record("response_body = substr(response_body, 1, 65535)"),
         "replay_takes_a_large_body",
-        "body_bytes: 65535",
+        "(65535 bytes in all)",
     ),
     (Record("scope = substr(scope, 1, 255)"), "claim_takes_the_longest_names", "(1024 bytes)"),
     (
