@@ -1,4 +1,4 @@
-//! The time that idem adds to an axum route: `cargo bench -p idem-benches --bench route`.
+//! The time that idem adds to a route of axum or actix-web: `cargo bench -p idem-benches --bench route`.
 //!
 //! The same handler answers the same requests in the same run, without and with idem. Keys are in memory, and no socket is used.
 //! The printed figure is the difference: the additional time for each request.
@@ -6,6 +6,7 @@
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
+mod actix;
 mod neighbours;
 
 use std::sync::{
@@ -15,19 +16,22 @@ use std::sync::{
 
 use axum::{
     Router,
-    body::{Body, to_bytes},
+    body::{Body, Bytes, to_bytes},
     http::{Request, StatusCode},
     routing::{MethodRouter, post},
 };
 use idem::{Engine, Idempotency, MemoryStore, Operation, Problem, Reply, Scope, StoredResponse};
+use serde_json::json;
 use tower::ServiceExt as _;
 
 use figures::{Spread, rate, take_turns};
 
-const BODY: [u8; 200] = [b'x'; 200];
+const JSON: (&str, &str) = ("content-type", "application/json");
+/// The items of an order, which make a body of about 200 bytes and one of ten times that.
+const ITEMS: [usize; 2] = [5, 50];
 
 fn main() {
-    figures::run("route", Plan { rounds: 21, requests: 20_000 }, Plan { rounds: 1, requests: 64 }, measure);
+    figures::run("route", Plan { rounds: 21, requests: 10_000 }, Plan { rounds: 1, requests: 64 }, measure);
 }
 
 /// The size of the measurement.
@@ -38,13 +42,13 @@ struct Plan {
 }
 
 /// A route, and the number of keys that its requests share.
-struct Way {
+struct Way<R> {
     name: &'static str,
-    route: fn(&Idempotency) -> MethodRouter,
+    route: R,
     keys: u64,
 }
 
-const WAYS: [Way; 6] = [
+const WAYS: [Way<fn(&Idempotency) -> MethodRouter>; 6] = [
     Way { name: "bare", route: |_| post(charge), keys: u64::MAX },
     Way { name: "at_most_once", route: |idem| post(idem.at_most_once(charge)), keys: u64::MAX },
     Way { name: "repeatable", route: |idem| post(idem.repeatable(charge)), keys: u64::MAX },
@@ -66,7 +70,7 @@ async fn complete(op: Operation, order: String) -> Result<Reply, Problem> {
 }
 
 async fn measure(plan: Plan) {
-    neighbours::measure(plan.rounds.min(7), plan.requests / 40).await;
+    neighbours::measure(plan.rounds.min(7), plan.requests / 20).await;
     if std::env::args().any(|argument| argument == "neighbours") {
         return;
     }
@@ -74,31 +78,51 @@ async fn measure(plan: Plan) {
         "\nmicroseconds a request adds to the bare route: median and quartiles of {} rounds",
         plan.rounds
     );
-    for in_flight in [1, 64] {
-        let rates = take_turns(plan.rounds, &WAYS, async |way| {
-            let idem = Idempotency::new(Engine::new(MemoryStore::new()), |_| Scope::new("the bench").ok());
-            let app = Router::new().route("/", (way.route)(&idem));
-            let (count, keys) = (Arc::new(AtomicU64::new(0)), way.keys);
-            let send = move || {
-                let (app, key) = (app.clone(), count.fetch_add(1, Ordering::Relaxed) % keys);
-                async move {
-                    let request =
-                        Request::post("/").header("idempotency-key", key).body(Body::from(&BODY[..]));
-                    let answer = app.oneshot(request.expect("a request")).await.expect("an answer");
-                    assert_eq!(answer.status(), 201);
-                    assert_eq!(to_bytes(answer.into_body(), BODY.len()).await.expect("a body"), BODY[..]);
-                }
-            };
-            rate(plan.requests, in_flight, send).await
-        });
-        let [bare, wrapped @ ..] = rates.await.map(|rates| rates.iter().map(|rate| 1e6 / rate).collect());
-        println!(
-            "\n  {in_flight} in flight; the bare route takes {:.1}",
-            Spread::of(Vec::clone(&bare)).median
-        );
-        for (way, times) in WAYS[1..].iter().zip(&wrapped) {
-            let added = Spread::of(times.iter().zip(&bare).map(|(time, bare)| time - bare).collect());
-            println!("  {:<16} {:>6.1}   ({:.1} to {:.1})", way.name, added.median, added.low, added.high);
+    for items in ITEMS {
+        let item = |number| json!({ "sku": format!("book-{number:04}"), "cents": 1250, "n": 1 });
+        let body = Bytes::from(json!({ "items": (0..items).map(item).collect::<Vec<_>>() }).to_string());
+        for in_flight in [1, 64] {
+            let measure = async |way: &_| on_axum(way, body.clone(), plan.requests, in_flight).await;
+            let rates = take_turns(plan.rounds, &WAYS, measure).await;
+            print(&format!("axum, {} bytes, {in_flight} in flight", body.len()), &WAYS, &rates);
         }
+        let requests = u32::try_from(plan.requests).expect("a small number");
+        let measure = async |way: &_| actix::rate(way, body.clone(), requests).await;
+        let rates = take_turns(plan.rounds, &actix::WAYS, measure).await;
+        print(&format!("actix-web, {} bytes, 1 in flight", body.len()), &actix::WAYS, &rates);
+    }
+}
+
+/// Requests per second.
+async fn on_axum(
+    way: &Way<fn(&Idempotency) -> MethodRouter>,
+    body: Bytes,
+    requests: usize,
+    in_flight: usize,
+) -> f64 {
+    let idem = Idempotency::new(Engine::new(MemoryStore::new()), |_| Scope::new("the bench").ok());
+    let app = Router::new().route("/", (way.route)(&idem));
+    let (count, keys) = (Arc::new(AtomicU64::new(0)), way.keys);
+    let send = move || {
+        let (app, body, key) = (app.clone(), body.clone(), count.fetch_add(1, Ordering::Relaxed) % keys);
+        async move {
+            let request = Request::post("/").header("idempotency-key", key).header(JSON.0, JSON.1);
+            let request = request.body(Body::from(body.clone())).expect("a request");
+            let answer = app.oneshot(request).await.expect("an answer");
+            assert_eq!(answer.status(), 201);
+            assert_eq!(to_bytes(answer.into_body(), body.len()).await.expect("a body"), body);
+        }
+    };
+    rate(requests, in_flight, send).await
+}
+
+/// The first way is the bare route.
+fn print<R>(title: &str, ways: &[Way<R>], rates: &[Vec<f64>]) {
+    let micros = |rates: &Vec<f64>| rates.iter().map(|rate| 1e6 / rate).collect::<Vec<_>>();
+    let bare = micros(rates.first().expect("the bare route"));
+    println!("\n  {title}; the bare route takes {:.1}", Spread::of(bare.clone()).median);
+    for (way, rates) in ways.iter().zip(rates).skip(1) {
+        let added = Spread::of(micros(rates).iter().zip(&bare).map(|(time, bare)| time - bare).collect());
+        println!("  {:<16} {:>6.1}   ({:.1} to {:.1})", way.name, added.median, added.low, added.high);
     }
 }
