@@ -80,7 +80,7 @@ groups:
           summary: "{{ $labels.job }}: {{ $value }} messages are dead letters"
           runbook_url: docs/guides/alerts.md#idemdeadletters
       - alert: IdemAbandoned
-        expr: max by (job) (idem_stuck - idem_in_doubt) > 0
+        expr: max by (job) (idem_stuck - idem_in_doubt - idem_blocked) > 0
         for: 1h
         labels: { severity: ticket }
         annotations:

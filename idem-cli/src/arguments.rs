@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
     pub(crate) json: bool,
     /// Exit with 5 if an operation is in doubt, blocked or stopped, or a message is a dead letter
     ///
-    /// The command then prints only counts instead of the incidents.
+    /// It also does so if the worker is late, as --waiting describes. The command prints only counts instead of the incidents.
     #[arg(long)]
     pub(crate) check: bool,
     /// With --check, also exit with 5 if any work has waited this long, such as 1h
@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     /// Like --overdue, but only for stored requests and jobs
     ///
     /// The command exits with 5 if a stored request or a job has waited this long for the worker, or if a
-    /// queued job is not done this long after its time.
+    /// queued job is not done this long after its time. Without --overdue, the default is 1h.
     #[arg(long, value_name = "TIME", requires = "check")]
     pub(crate) waiting: Option<humantime::Duration>,
     /// Like --overdue, but only for queued jobs and events
@@ -459,9 +459,14 @@ pub(crate) struct Reconcile {
     /// The rows that are read are about this effect, and no other effect is decided
     ///
     /// Other effects may then share the reference of a row that has an id. An operation with several open
-    /// effects stays in doubt.
+    /// effects stays in doubt. For a batch, `payout *` means each name with that beginning.
     #[arg(long, value_name = "NAME")]
     pub(crate) effect: Option<String>,
+    /// All rows are about --effect, so the file needs no --where
+    ///
+    /// A row that matches only by its reference needs --effect, and either --where or this flag.
+    #[arg(long, requires = "effect")]
+    pub(crate) all_rows: bool,
     /// Read the results as JSON of any type, as `idem settle` does
     ///
     /// It also accepts a result that does not look like an id, or that looks like a rounded number.
@@ -549,7 +554,8 @@ pub(crate) struct Audit {
     /// Report a finding if fewer ids are paid
     ///
     /// Unlike `--expect`, it also finds a renamed status that your service has not booked either, but only if
-    /// too few rows are still paid. Use it for charges if every period has some, and never for refunds.
+    /// too few rows are still paid. Use it for charges if every period has some. An audit needs --expect, --journal
+    /// or this flag, and `--min-paid 0` says that the export may be empty.
     #[arg(long, value_name = "N")]
     pub(crate) min_paid: Option<usize>,
 }

@@ -34,6 +34,10 @@ pub(crate) fn files(arguments: arguments::Audit, is_demo: bool) -> Result<Option
     if arguments.effect.is_empty() {
         return Err(Invalid::new("--effect", "given: the name of an effect, such as charge").into());
     }
+    if arguments.expect.is_none() && arguments.min_paid.is_none() && !arguments.journal {
+        let rule = "given, or else --min-paid, since an empty or stale export would pass; `--min-paid 0` allows that";
+        return Err(Invalid::new("--expect", rule).into());
+    }
     let flags = AuditFlags {
         id_column,
         key_column: arguments.key_column,

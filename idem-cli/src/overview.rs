@@ -6,8 +6,8 @@ use std::{
 };
 
 use idem_console::{
-    __command::{IncidentSummary, JobCounts, JobLine, Query},
-    Backlog, Desk, Listed, utc,
+    __command::{IncidentSummary, JobCounts, JobLine, Retries},
+    Backlog, Desk, Listed,
 };
 use serde_json::json;
 
@@ -23,6 +23,9 @@ const LATE_MESSAGE: &str = "The list of jobs has no events. An event waits while
 /// A store counts the messages of its outbox up to this number.
 const MAX_DEPTH: u64 = 100_000;
 
+/// A check without a limit must not pass beside a dead worker.
+const WAITING: Duration = Duration::from_hours(1);
+
 /// How long work may wait before `--check` fails.
 pub(crate) struct Limits {
     /// For any work.
@@ -36,6 +39,7 @@ pub(crate) struct Limits {
 /// `idem` is the start of each suggested command.
 pub(crate) async fn run(desk: &Desk, idem: &str, json: bool, check: bool, limits: Limits) -> Output {
     let Limits { overdue, waiting: patience, oldest_message } = limits;
+    let patience = patience.or((check && overdue.is_none()).then_some(WAITING));
     let oldest_message = oldest_message.into_iter().chain(overdue).min();
     let Backlog { place, in_doubt, blocked, mut abandoned, outbox, .. } = desk.backlog().await?;
     let is_late = |it: &Listed| has_waited(it, overdue) || it.stored && has_waited(it, patience);
@@ -52,16 +56,15 @@ pub(crate) async fn run(desk: &Desk, idem: &str, json: bool, check: bool, limits
         exit::DONE
     };
     let (stopped, failing): (Vec<_>, Vec<_>) = blocked.iter().cloned().partition(|it| it.stopped);
-    // The count does not change the exit code, and its search is most of the work.
-    let retries = if check && !json { None } else { count_retries(desk).await };
     let scheduled = if check && !json { None } else { JobCounts::scheduled(desk).await };
     if json {
+        let retries = Retries::of(desk).await;
         let (text, _) = json_lines(&json!({
-            "database": place, "in_doubt": in_doubt.len(), "abandoned": abandoned.len() + blocked.len(),
+            "database": place, "in_doubt": in_doubt.len(), "abandoned": abandoned.len(),
             "blocked": blocked.len(), "dead_letters": outbox.dead, "waiting_messages": outbox.waiting,
             "oldest_message_seconds": outbox.oldest.as_secs(), "stopped": stopped.len(),
-            "needs_retry": retries.as_ref().map(|(count, _)| count),
-            "needs_retry_is_partial": retries.as_ref().is_none_or(|(_, since)| since.is_some()),
+            "needs_retry": retries.as_ref().map(|it| it.count),
+            "needs_retry_is_partial": retries.as_ref().is_none_or(|it| it.since.is_some()),
             "scheduled_jobs": scheduled.map(|(count, _)| count),
             "scheduled_jobs_is_partial": scheduled.is_none_or(|(_, is_partial)| is_partial),
         }))?;
@@ -89,9 +92,8 @@ pub(crate) async fn run(desk: &Desk, idem: &str, json: bool, check: bool, limits
         rows.add(outbox.dead > 0, outbox.dead > 0, &dead, "outbox");
     }
     rows.add_abandoned(abandoned, is_late);
-    if let Some((count, since)) = retries.filter(|(count, since)| *count > 0 || since.is_some()) {
-        let part = since.map(|since| format!(", counted only back to {since}")).unwrap_or_default();
-        rows.add(true, false, &format!("{count} in need of a retry{part}"), "list --state needs_retry");
+    if let Some(retries) = incidents.as_ref().and_then(|it| it.retries.as_ref()).filter(|it| !it.is_empty()) {
+        rows.add(true, false, &retries.to_string(), "list --state needs_retry");
     }
     let mut waiting = in_outbox(outbox.waiting, "message waits", "messages wait");
     if outbox.waiting > 0 {
@@ -208,14 +210,6 @@ fn advice_on_overdue(abandoned: &[Listed], overdue: Option<Duration>, idem: &str
 fn in_outbox(count: u64, one: &str, many: &str) -> String {
     let least = if count == MAX_DEPTH { "at least " } else { "" };
     format!("{least}{}", counted(count, one, many))
-}
-
-/// They have ended, so only a search finds them. Returns their number, and the time that the search has reached if it
-/// has stopped early. A search that fails must not hide the rest of the overview.
-async fn count_retries(desk: &Desk) -> Option<(usize, Option<String>)> {
-    let query = Query { state: "needs_retry".to_owned(), ..Query::default() };
-    let (lines, next) = desk.list(&query, 1000, Duration::from_secs(1)).await.ok()?;
-    Some((lines.len(), next.map(|(_, time)| utc(&time))))
 }
 
 #[cfg(test)]

@@ -24,7 +24,15 @@ const LISTED: usize = 20;
 
 pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output {
     let Reconcile {
-        key_column: key, status_column: status, filter, effect, any_shape, blocked, decided, ..
+        key_column: key,
+        status_column: status,
+        filter,
+        effect,
+        all_rows,
+        any_shape,
+        blocked,
+        decided,
+        ..
     } = arguments;
     let happened = arguments.happened.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
     let happened =
@@ -40,8 +48,17 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
         return Err(Invalid::new("each status", "given one meaning").into());
     }
     let sheet = Sheet::read(&input::file(&arguments.file, Sheet::MAX)?)?;
-    let reading =
-        Reading { key, status, meanings, filter, effect, needs_each_meaning: true, any_shape, blocked };
+    let reading = Reading {
+        key,
+        status,
+        meanings,
+        filter,
+        effect,
+        is_of_one_kind: all_rows,
+        needs_each_meaning: true,
+        any_shape,
+        blocked,
+    };
     let mut progress = Progress::start();
     let compared = |records| progress.tell(format_args!("comparing with the newest records: {records}"));
     let mut plan = desk.reconcile(&sheet, &reading, compared).await?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod result_shape;
+mod reused_ids;
 pub(crate) mod ruling;
 pub(crate) mod stops;
 pub(crate) mod twins;

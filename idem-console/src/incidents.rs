@@ -25,6 +25,7 @@ use crate::{
     Case, Desk, Refused,
     desk::{STUCK, hidden_rows::HiddenRows, store::optional},
     jobs::JobState,
+    lists::retries::Retries,
     text::format::counted,
 };
 
@@ -46,6 +47,8 @@ pub(crate) struct Incidents {
     pub(crate) abandoned: usize,
     /// Those of them of which it is unknown whether they have failed.
     unchecked: usize,
+    /// `None` if the store cannot tell.
+    pub(crate) retries: Option<Retries>,
     pub(crate) outbox: Depth,
     /// The number of scheduled jobs, if the store can tell.
     pub(crate) scheduled: Option<usize>,
@@ -90,6 +93,7 @@ impl Incidents {
             abandoned: stuck.len() - last_runs.len(),
             unchecked: groups.unchecked,
             last_runs,
+            retries: Retries::of(desk).await,
             outbox,
             scheduled: in_state(JobState::Scheduled).map(|jobs| jobs.len()),
             has_more_jobs,
@@ -125,15 +129,15 @@ impl Incidents {
         self.long_runs.has_requests()
     }
 
-    /// Whether this role certainly sees nothing of the keys or of the outbox.
+    /// Whether row-level security may keep rows from this role.
     pub(crate) fn is_hidden(&self) -> bool {
-        matches!(self.hidden_rows, Some(HiddenRows::All(_)))
+        self.hidden_rows.is_some()
     }
 
     /// Returns sentences on what was not checked and, if there is no incident, on what was.
     pub(crate) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        if let Some(HiddenRows::All(cause)) = &self.hidden_rows {
+        if let Some(HiddenRows::All(cause) | HiddenRows::ByPolicy(cause)) = &self.hidden_rows {
             notes.push(cause.clone());
         } else if self.states.is_empty() && !self.has_long_requests() {
             notes.push(
@@ -145,7 +149,12 @@ impl Incidents {
                 self.failing_events.map(|_| "waiting events"),
             ];
             let others: Vec<_> = others.into_iter().flatten().collect();
-            if !others.is_empty() {
+            if let Some(retries) = self.retries.as_ref().filter(|it| it.count > 0) {
+                let failed = counted(retries.count, "request has", "requests have");
+                notes.push(format!(
+                    "{failed} failed after a call that may have been made, and only a retry ends that."
+                ));
+            } else if !others.is_empty() {
                 notes.push(format!("No failure was found among the {}.", others.join(", or the ")));
             }
             notes.push(

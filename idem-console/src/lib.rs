@@ -65,7 +65,10 @@ pub mod __command {
             DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState,
             dead_letters::LetterGroup,
         },
-        lists::operations::{Line, Query},
+        lists::{
+            operations::{Line, Query},
+            retries::Retries,
+        },
         operation::report::BLOCKED_ADVICE,
         search::account::JOBS_APART,
         text::escape::escape_directions,

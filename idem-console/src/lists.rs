@@ -3,4 +3,5 @@
 pub(crate) mod activity;
 pub(crate) mod backlog;
 pub(crate) mod operations;
+pub(crate) mod retries;
 mod waiting;

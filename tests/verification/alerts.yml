@@ -39,6 +39,7 @@ tests:
       - { series: 'idem_outbox_dead{job="shop"}', values: "3x100" }
       - { series: 'idem_stuck{job="shop"}', values: "2x100" }
       - { series: 'idem_in_doubt{job="shop"}', values: "0x100" }
+      - { series: 'idem_blocked{job="shop"}', values: "0x100" }
       - { series: 'idem_unseen_total{job="shop"}', values: "0x50 1x50" }
       - { series: 'idem_worker_passes_total{job="shop"}', values: "0+6x50 300x50" }
     promql_expr_test:
@@ -55,6 +56,14 @@ tests:
           - { labels: '{alertname="IdemAbandoned"}', value: 1 }
           - { labels: '{alertname="IdemSilent"}', value: 1 }
       - { expr: 'count(ALERTS{alertname="IdemRecordLost", alertstate="firing"})', eval_time: 55m, exp_samples: [{ value: 1 }] }
+  - name: blocked and stopped operations do not count as abandoned
+    interval: 1m
+    input_series:
+      - { series: 'idem_stuck{job="shop"}', values: "3x100" }
+      - { series: 'idem_in_doubt{job="shop"}', values: "1x100" }
+      - { series: 'idem_blocked{job="shop"}', values: "2x100" }
+    alert_rule_test:
+      - { alertname: IdemAbandoned, eval_time: 75m }
   - name: a service that has never had a worker, beside another one that has
     interval: 1m
     input_series:

@@ -6,6 +6,7 @@ mod declines;
 mod effect;
 mod files;
 mod lists;
+mod meant;
 mod mixed;
 mod queued;
 mod slips;

@@ -199,7 +199,11 @@ async fn a_declined_file_is_previewed_once() {
     fs::write(folder.path().join("export.csv"), export).expect("written");
     fs::write(folder.path().join("typed"), "n\n").expect("written");
     let mut script = Command::new("script");
-    script.args(["-qec", r#""$IDEM" --demo reconcile export.csv --why=export --by=anna"#, "/dev/null"]);
+    script.args([
+        "-qec",
+        r#""$IDEM" --demo reconcile export.csv --effect=charge --all-rows --why=export --by=anna"#,
+        "/dev/null",
+    ]);
     script.env("IDEM", env!("CARGO_BIN_EXE_idem")).env("SHELL", "/bin/sh").current_dir(&folder);
     script.stdin(fs::File::open(folder.path().join("typed")).expect("there"));
     let output = script.output().await.expect("it runs");

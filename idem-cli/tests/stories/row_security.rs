@@ -42,6 +42,7 @@ impl Monitored {
             "--id-column=id",
             "--where=status=paid",
             "--effect=charge",
+            "--min-paid=0",
         ];
         [
             idem(&self.url, &["--check", "--overdue", "1h"]).await,

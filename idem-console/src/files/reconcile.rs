@@ -32,7 +32,10 @@ use std::{
 
 use crate::{
     Case, Desk, Refused,
-    decisions::result_shape::Known,
+    decisions::{
+        batch::{Proposal, named},
+        result_shape::Known,
+    },
     files::sheet::{Row, Sheet},
     text::escape::label,
 };
@@ -113,9 +116,9 @@ impl Desk {
         }
         // With nothing to settle, the operations that were passed over explain why no row has a match.
         let is_explained = plan.has_matches && cases.is_empty();
-        let chosen = calls.chosen_effect().map(label);
-        if let Some(absent) = chosen.as_ref().filter(|it| !plan.effects.contains(it)) {
-            plan.problems.push(absent_effect(absent, &plan.effects));
+        let is_absent = |_: &&str| !cases.iter().flat_map(Case::open).any(|it| calls.is_chosen(&it));
+        if let Some(absent) = calls.chosen_effect().filter(is_absent) {
+            plan.problems.push(absent_effect(&label(absent), &plan.effects));
             return Ok(plan);
         }
         let Some(key) = columns.key else {
@@ -152,6 +155,10 @@ impl Desk {
         plan.warnings.extend(unread.map(ToOwned::to_owned));
         plan.has_matches |= !said.is_empty();
         comparison.refuse_reused(calls, &mut said, &mut warnings);
+        if !columns.has_known_kind(reading) {
+            let by_reference = said.values_mut().flatten().filter(|it| it.is_by_reference && it.says.is_ok());
+            by_reference.for_each(|it| it.says = Err(causes::unknown_kind()));
+        }
         for it in said.values().flatten() {
             if let Err(why) = &it.says {
                 unusable.add(why, it.row);
@@ -179,9 +186,18 @@ impl Desk {
         let File { calls, columns, reading, .. } = file;
         let mut reasons = Reasons::new();
         let findings = findings(calls, &read.said, columns, reading, &mut plan.problems, &mut reasons);
-        let (proposals, refusals) = self.propose(findings, reading.any_shape, &mut read.known).await;
+        let (mut proposals, refusals) = self.propose(findings, reading.any_shape, &mut read.known).await;
         plan.problems.extend(refusals.sentences());
         reasons.extend(refusals.reasons());
+        let twins =
+            self.twins_of_file(&proposals.iter().map(|it| (&it.case, &it.ruling)).collect::<Vec<_>>()).await;
+        proposals.retain(|Proposal { case, source, .. }| {
+            let Some(cause) = twins.may_be_paid.get(&case.record.operation) else { return true };
+            let why = format!("a file does not let its call be made again, since {cause}; decide it alone");
+            plan.problems.push(format!("{}: {why}", named(case, source)));
+            reasons.insert(case.record.operation, format!("{source}: {why}"));
+            false
+        });
         let decided: HashSet<_> = proposals.iter().map(|it| it.case.record.operation).collect();
         for &(call, row) in &read.overruled {
             if calls.case(call).is_some_and(|case| decided.contains(&case.record.operation)) {
@@ -191,7 +207,7 @@ impl Desk {
             }
         }
         plan.warnings.extend(mem::take(&mut read.warnings).sentences());
-        plan.warnings.splice(..0, self.twins_of(&proposals).await);
+        plan.warnings.splice(..0, twins.other_warnings());
         plan.proposals = proposals;
         if reading.blocked {
             plan.name_held();

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::{Incident, Incidents, Trouble};
-use crate::{Desk, Refused, rough};
+use crate::{Desk, Refused, lists::retries::Retries, rough};
 
 /// All incidents as text.
 #[expect(missing_debug_implementations, reason = "causes must not reach a log")]
@@ -14,6 +14,8 @@ pub struct IncidentSummary {
     pub notes: Vec<String>,
     /// The names of the operations in these incidents.
     pub operations: HashSet<String>,
+    /// `None` if the store cannot tell.
+    pub retries: Option<Retries>,
 }
 
 /// The incidents of one state.
@@ -68,6 +70,7 @@ impl IncidentSummary {
             sections: incidents.states.iter().map(section).collect(),
             notes: incidents.notes(),
             operations: incidents.names,
+            retries: incidents.retries,
         })
     }
 }

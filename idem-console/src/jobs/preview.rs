@@ -1,4 +1,4 @@
-//! Sums up the jobs that an action will change, so that a stranger among them stands out.
+//! Sums up the jobs and events that an action will change, so that a stranger among them stands out.
 
 use std::{
     cmp::Reverse,
@@ -10,9 +10,9 @@ use uuid::Uuid;
 
 use super::JobLine;
 use crate::{
-    Desk,
+    Desk, Letters,
     jobs::dead_letters::LetterGroup,
-    text::{format::counted, stored_error::without_digits},
+    text::{error_pattern::Pattern, format::counted, stored_error::without_digits},
     utc,
 };
 
@@ -26,8 +26,8 @@ struct Group<'a> {
 }
 
 impl LetterGroup {
-    /// Counts the jobs among the `chosen` messages of these groups by name and cause, with their times. If
-    /// they cannot be read, it says so, since the action does not need their content.
+    /// Counts the `chosen` messages of these groups by topic or job and by cause, jobs with their times. If
+    /// the jobs cannot be read, it says so, since the action does not need their content.
     pub async fn preview(desk: &Desk, groups: &[Self], chosen: &[String]) -> Vec<String> {
         let chosen: HashSet<_> = chosen.iter().collect();
         let ids: Vec<_> = groups
@@ -41,11 +41,31 @@ impl LetterGroup {
             let (_, now) = desk.store.place().await?;
             desk.message_lines(&ids, now, false).await
         };
-        match lines.await {
+        let jobs = match lines.await {
             Ok(lines) => preview(&lines),
             Err(error) => vec![format!("The jobs could not be read: {error}")],
+        };
+        [jobs, events(groups, &chosen)].concat()
+    }
+}
+
+/// Returns a line for each topic and cause, the largest group first.
+fn events(groups: &[LetterGroup], chosen: &HashSet<&String>) -> Vec<String> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for Letters { topic, error, ids, .. } in
+        groups.iter().filter(|it| it.job().is_none()).map(|it| &it.letters)
+    {
+        let count = ids.iter().filter(|id| chosen.contains(id)).count();
+        if count > 0 {
+            *counts.entry((topic, Pattern::of(error, &[]).key())).or_default() += count;
         }
     }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, count)| Reverse(*count));
+    let rare: usize = counts.iter().skip(CAUSES).map(|(_, count)| count).sum();
+    let line = |((topic, cause), count)| format!("{} of {topic}: {cause}", counted(count, "event", "events"));
+    let others = (rare > 0).then(|| format!("{} with other causes", counted(rare, "event", "events")));
+    counts.into_iter().take(CAUSES).map(line).chain(others).collect()
 }
 
 /// Returns a line for each name and cause, the largest group first. Causes keep their numbers, unless that

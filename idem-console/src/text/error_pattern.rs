@@ -2,8 +2,6 @@
 
 use axum::http::StatusCode;
 
-use super::provider_ids::is_id;
-
 /// An error, or what several errors with one [`key`](Self::key) have in common.
 #[derive(Clone)]
 pub(crate) struct Pattern {
@@ -51,9 +49,8 @@ impl Pattern {
             let (gap, from_word) = rest.split_at(start);
             let word = from_word.split(|it| !is_in_word(it)).next().unwrap_or_default().trim_end_matches('.');
             rest = from_word.split_at(word.len()).1;
-            let varies = word.contains(|it: char| it.is_ascii_digit()) || is_id(word);
             self.add_fixed(gap);
-            if varies && !is_status(gap, word, rest) {
+            if varies(word) && !is_status(gap, word, rest) {
                 self.parts.push(Part::Variable(word.to_owned()));
             } else {
                 self.add_fixed(word);
@@ -99,6 +96,15 @@ impl Pattern {
         self.effect.as_ref().map(|effect| format!("{effect}: ")).unwrap_or_default()
             + &parts.collect::<String>()
     }
+}
+
+/// Whether a word is a number or an id. In doubt it is none, since Discard deletes a whole group.
+fn varies(word: &str) -> bool {
+    // Such as `EC2ThrottledException`.
+    let names_a_cause = ["Exception", "Error", "Fault"].iter().any(|end| word.ends_with(end));
+    // One in twelve of these ids of Stripe has no digit.
+    let is_of_stripe = ["req_", "cus_"].iter().any(|start| word.starts_with(start)) && word.len() == 18;
+    !names_a_cause && (word.contains(|it: char| it.is_ascii_digit()) || is_of_stripe)
 }
 
 /// Whether a word, between these texts, reads as an HTTP status.

@@ -8,10 +8,11 @@ pub(crate) enum Flag {
     AnyShape,
     Where,
     Effect,
+    AllRows,
 }
 
 impl Flag {
-    pub(crate) const ALL: [Self; 3] = [Self::AnyShape, Self::Where, Self::Effect];
+    pub(crate) const ALL: [Self; 4] = [Self::AnyShape, Self::Where, Self::Effect, Self::AllRows];
 
     pub(crate) fn after(self, sentence: &str) -> String {
         format!("{sentence}{self}")
@@ -28,6 +29,7 @@ impl fmt::Display for Flag {
             Self::AnyShape => " (--any-shape)",
             Self::Where => " (--where)",
             Self::Effect => " (--effect)",
+            Self::AllRows => " (--all-rows)",
         })
     }
 }

@@ -43,13 +43,20 @@ struct FilePage {
 impl FilePage {
     /// Whether the folded controls are open: one of them is set, or a column has yet to be chosen.
     fn shows_choices(&self) -> bool {
-        let is_set = self.reading.effect.is_some() || self.reading.any_shape;
+        let is_set =
+            self.reading.effect.is_some() || self.reading.any_shape || self.preview.proposals.is_empty();
         is_set || self.plan.status.is_none() || self.plan.statuses.is_empty()
     }
 
     /// The labels of the effects to choose from. The chosen one stays, even if it is no longer in doubt.
-    fn effects(&self) -> BTreeSet<&String> {
-        self.plan.effects.iter().take(EFFECTS).chain(&self.reading.effect).collect()
+    fn effects(&self) -> BTreeSet<String> {
+        // The calls of a batch have names such as `payout ann`.
+        let start = |label: &String| Some(format!("{} *", label.split_once(' ')?.0));
+        let mut seen = BTreeSet::new();
+        let batches = self.plan.effects.iter().filter_map(start).filter(|it| !seen.insert(it.clone()));
+        let batches: BTreeSet<_> = batches.filter(|it| !it.starts_with('"')).collect();
+        let single = self.plan.effects.iter().take(EFFECTS).chain(&self.reading.effect).cloned();
+        single.chain(batches.into_iter().take(EFFECTS)).collect()
     }
 }
 
@@ -107,6 +114,7 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
         meanings: (0..).map_while(meaning).collect(),
         filter: get("filter column").filter(|name| !name.is_empty()).zip(get("filter value")),
         effect: get("effect").filter(|label| !label.is_empty()),
+        is_of_one_kind: get("all rows").is_some(),
         needs_each_meaning: false,
         any_shape: get("any shape").is_some(),
         blocked: false,

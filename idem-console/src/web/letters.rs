@@ -19,7 +19,7 @@ use crate::{
     desk::job_names::JobNames,
     jobs::{
         JobAction, JobLine,
-        dead_letters::{LETTERS, LetterGroup, groups},
+        dead_letters::{LETTERS, LetterGroup, causes},
     },
     refused::refused,
     text::stored_error::{Cause, job_of_topic},
@@ -99,7 +99,7 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
         if ids.is_empty() {
             return refused(GONE).or_page(&frame);
         }
-        let groups = groups(&letters, &JobNames::default());
+        let groups = causes(&letters, &JobNames::default());
         let preview = LetterGroup::preview(&frame.desk, &groups, &ids).await;
         let facts = preview.into_iter().map(|line| ("Selected", line)).collect();
         let (question, words, button) = confirmation(&groups, ids.len(), is_discarded);

@@ -38,6 +38,13 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
     if let Some(question) = orders.question().filter(|_| field(&fields, "confirmed").is_none()) {
         let names: Vec<_> = orders.cases.iter().map(Case::name).collect();
         let mut facts = facts(&orders.cases, is_account, decided.reason());
+        let question = if is_account && stop {
+            facts.push(("Also", "each one that begins before you confirm".to_owned()));
+            let whose = if orders.cases.iter().all(Case::is_job) { "job" } else { "account" };
+            format!("Stop all open operations of this {whose}?")
+        } else {
+            question
+        };
         let warnings = orders.twin_warnings(&frame.desk).await;
         facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
         fields.push(("shown".to_owned(), names.join(" ")));

@@ -151,6 +151,7 @@ async fn only_the_dead_letters_that_were_shown_are_sent_again() {
     let form = "topic=order.charged&error=message+too+large%3A+%23+bytes&action=all";
     let asked = send(&app, &[("person", "anna"), OWN], "/letters", form).await;
     assert!(asked.text.contains("Send 3 messages again?"), "{asked:?}");
+    assert!(asked.text.contains("3 events of order.charged: message too large"), "{asked:?}");
     let (_, ids) = asked.text.split_once(r#"name="ids" value=""#).expect("the messages that were shown");
     let one = ids.split([' ', '"']).next().expect("an id");
     let sent =

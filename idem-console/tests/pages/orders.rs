@@ -41,6 +41,11 @@ async fn a_stop_needs_the_right_and_a_confirmation_and_leaves_a_doubt() {
 async fn the_retry_of_an_account_lifts_only_the_stops_that_were_shown() {
     let (app, desk) = console().await;
     let (path, _) = charge(&desk).await;
+    let asked = send(&app, &ANNA, &path, "kind=stop&account=on&why=fraud").await.text;
+    assert!(
+        asked.contains("all open operations of this account?") && asked.contains("before you confirm"),
+        "{asked}"
+    );
     let done = send(&app, &ANNA, &path, "kind=stop&account=on&why=%3Ci%3Efraud&confirmed=yes").await.text;
     let names = stopped(&desk).await;
     assert!(names.len() > 2 && done.contains(&format!("Stopped ({})", names.len())), "{done}");

@@ -37,7 +37,8 @@ async fn a_file_beyond_a_limit_is_refused_with_that_limit() {
 
     let sparse = shop.file("sparse", "");
     File::create(&sparse).unwrap().set_len((2 << 30) + 1).unwrap();
-    let said = idem(&shop.url, &[&["audit", &sparse, "--booked", "-"], &FLAGS[..]].concat()).await;
+    let said =
+        idem(&shop.url, &[&["audit", &sparse, "--booked", "-", "--min-paid=0"], &FLAGS[..]].concat()).await;
     assert!(said.code == 3 && said.error.contains("more than 2 GiB: audit a shorter period"), "{said:?}");
 }
 
@@ -45,7 +46,9 @@ async fn a_file_beyond_a_limit_is_refused_with_that_limit() {
 async fn a_file_that_cannot_be_read_is_a_failure_and_no_refusal() {
     let shop = shop().await;
     for (export, cause) in [("missing.csv", "missing.csv: "), (".", "the export: ")] {
-        let said = idem(&shop.url, &[&["audit", export, "--booked", "-"], &FLAGS[..]].concat()).await;
+        let said =
+            idem(&shop.url, &[&["audit", export, "--booked", "-", "--min-paid=0"], &FLAGS[..]].concat())
+                .await;
         assert!(said.code == 1 && said.error.contains(cause), "{said:?}");
     }
 }

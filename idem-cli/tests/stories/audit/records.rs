@@ -59,9 +59,11 @@ async fn sealed_records_are_refused_without_their_key() {
         let booked = shop.file("booked.txt", "ch_sealed_1");
         let other_key = shop.file("other", "22".repeat(32));
         for keyring in [&[][..], &["--keyring", &other_key]] {
-            let said =
-                idem(&shop.url, &[&["audit", &export, "--booked", &booked], &FLAGS[..], keyring].concat())
-                    .await;
+            let said = idem(
+                &shop.url,
+                &[&["audit", &export, "--booked", &booked, "--min-paid=0"], &FLAGS[..], keyring].concat(),
+            )
+            .await;
             assert!(said.code == 3 && said.error.contains("sealed with the key"), "{said:?}");
         }
     }
@@ -84,7 +86,8 @@ async fn a_role_that_may_only_read_can_audit() {
     drop(world.retry("order-1").await);
     let export = world.folder.path().join("export.csv");
     std::fs::write(&export, "id,status,key\nch_1,succeeded,\n").unwrap();
-    let words = [&["audit", export.to_str().unwrap(), "--booked", "-", "--json"], &FLAGS[..]].concat();
+    let words = [&["audit", export.to_str().unwrap(), "--booked", "-", "--json", "--min-paid=0"], &FLAGS[..]]
+        .concat();
     assert_eq!(
         findings(&idem(&world.url_of_role("SELECT").await, &words).await),
         ["ch_1 unbooked succeeded"]

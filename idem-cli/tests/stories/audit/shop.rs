@@ -258,6 +258,7 @@ impl Shop {
         let export = self.file("export.csv", export);
         let booked = self.file("booked.txt", booked);
         let mut words = vec!["audit", &export, "--booked", &booked];
+        words.extend((!flags.iter().any(|it| it.starts_with("--min-paid"))).then_some("--min-paid=0"));
         words.extend(self.keyring.iter().flat_map(|file| ["--keyring", file]));
         idem(&self.url, &[&words, flags].concat()).await
     }

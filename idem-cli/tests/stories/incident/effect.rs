@@ -75,8 +75,11 @@ fn name(number: u32) -> String {
 }
 
 impl Incident {
+    /// A person who names an effect also says that all rows are about it, whether that is true or not.
     async fn plan(&self, file: &str, flags: &[&str]) -> Preview {
-        let said = self.reconcile(file, &[flags, &["--dry-run", "--json"]].concat()).await;
+        let all_rows =
+            Vec::from_iter(flags.iter().any(|it| it.starts_with("--effect")).then_some("--all-rows"));
+        let said = self.reconcile(file, &[flags, &all_rows, &["--dry-run", "--json"]].concat()).await;
         let plan: Value = serde_json::from_str(&said.text).expect(&said.error);
         let decisions = plan["decisions"].as_array().expect("a list");
         let mut findings: Vec<_> =
@@ -101,7 +104,7 @@ async fn an_export_of_payments_settles_the_confirmations_of_the_recipe_for_strip
     let preview = it.plan(&file, &[INTENTS, PAID, ABOUT_CONFIRMATIONS]).await;
     preview.decides(&[&intent(1), &intent(2), &intent(3)]);
     assert!(preview.warnings.contains("its id is a result of stripe create"), "{preview:?}");
-    let said = it.reconcile(&file, &[INTENTS, PAID, ABOUT_CONFIRMATIONS, "--yes"]).await;
+    let said = it.reconcile(&file, &[INTENTS, PAID, ABOUT_CONFIRMATIONS, "--all-rows", "--yes"]).await;
     assert!(said.code == 0 && said.text.contains("3 decisions are written"), "{said:?}");
     it.operate_with_references(1, stripe_payment(1, Reply::Refusal)).await;
     assert_eq!(it.json(&["show", &name(1)]).await["state"], "completed");
@@ -212,18 +215,16 @@ async fn a_row_without_an_id_gains_nothing_from_the_effect() {
     let refunds = [1, 2, 3, 5].map(|order| ("Refund", "Denied", "", order));
     let file = export(&[&refunds[..], &payments].concat());
     let flags = ["--not-done=Denied", REFUNDS, ABOUT_REFUNDS];
-    for flags in [&flags[..2], &flags] {
-        let preview = it.plan(&file, flags).await;
-        preview
-            .decides(&["(invoice 1, 25 EUR) did not happen"])
-            .says(&format!("the operation {} of this account has failed", name(202)))
-            .says(&format!(
-                "payment of {}; use a column with provider keys or the console's list, or export",
-                name(103)
-            ))
-            .says(&format!("label of {}; use a column with provider keys or the console's list\"", name(205)))
-            .does_not_say("--effect");
-    }
+    it.plan(&file, &flags)
+        .await
+        .decides(&["(invoice 1, 25 EUR) did not happen"])
+        .says(&format!("the operation {} of this account has failed", name(202)))
+        .says(&format!(
+            "payment of {}; use a column with provider keys or the console's list, or export",
+            name(103)
+        ))
+        .says(&format!("label of {}; use a column with provider keys or the console's list\"", name(205)))
+        .does_not_say("--effect");
 }
 
 #[tokio::test]

@@ -37,7 +37,7 @@ async fn fifty_are_settled_from_one_file_in_each_dialect(incident: Incident) {
         ),
         (
             wide.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            &["--key-column=text", "--happened=*=<charge>"],
+            &["--key-column=text", "--happened=*=<charge>", "--effect=charge", "--all-rows"],
         ),
         (format!("key,id\n{plain}{plain}").into(), &[]),
     ];
@@ -135,7 +135,10 @@ async fn a_reference_decides_only_if_it_names_one_call() {
         incident.send(order, reference, None).await;
     }
     let said = incident
-        .reconcile("Reference,id\ninvoice 1,ch_1\ninvoice 3,ch_3\ninvoice,ch_4", &["--dry-run"])
+        .reconcile(
+            "Reference,id\ninvoice 1,ch_1\ninvoice 3,ch_3\ninvoice,ch_4",
+            &["--effect=charge", "--all-rows", "--dry-run"],
+        )
         .await;
     assert!(
         said.text.contains("row 2: the key fits several calls") && said.text.contains("decides 1 of 4"),
@@ -157,7 +160,7 @@ async fn the_row_of_an_ended_operation_does_not_decide_a_later_one(incident: Inc
     incident.send(3, "invoice 3", None).await;
     for row in ["not done,", "happened,ch_1"] {
         let file = format!("reference,status,id\ninvoice 1,{row}\ninvoice 3,happened,ch_3");
-        let said = incident.reconcile(file, &["--dry-run"]).await;
+        let said = incident.reconcile(file, &["--effect=charge", "--all-rows", "--dry-run"]).await;
         assert!(
             said.text.contains("row 2: the key fits several calls") && said.text.contains("decides 1 of 2"),
             "{said:?}"

@@ -149,8 +149,9 @@ async fn a_shared_reference_decides_if_the_filter_leaves_out_the_row_of_the_paym
     let payment = ("Payment", "Completed", "tr_gHwKcRtMyb", 1);
     let refund = ("Refund", "Completed", "re_1", 1);
     let flags = [COMPLETED, REFUNDS];
+    let stated = [COMPLETED, REFUNDS, ABOUT_REFUNDS];
     let first = "    Type: Refund; Status: Completed; Transaction ID: re_1; Currency";
-    assert_eq!(it.preview(export(&[payment, refund]), &flags, &[first]).await, ["re_1 invoice 1"]);
+    assert_eq!(it.preview(export(&[payment, refund]), &stated, &[first]).await, ["re_1 invoice 1"]);
     let remedy =
         ["the key fits several calls, since it is also the reference of payment of", "provider keys"];
     let other_payment = ("Payment", "Completed", "tr_other", 1);
@@ -186,16 +187,17 @@ async fn a_row_without_an_id_decides_nothing_if_it_may_be_about_another_try() {
     it.operate(3, vec![("charge", Some(1), Reply::Refusal)]).await;
     let file = export(&[("Refund", "failed", "re_1", 1), ("Refund", "failed", "re_2", 2)]);
     let cause = ["row 2: the row may be about an earlier try"];
-    assert_eq!(it.preview(&file, &["--not-done=failed"], &cause).await, ["invoice 2 again"]);
-    assert_eq!(it.preview(&file, &["--happened=failed=Declined"], &cause).await, ["Declined invoice 2"]);
+    assert_eq!(
+        it.preview(&file, &["--not-done=failed", REFUNDS, ABOUT_REFUNDS], &cause).await,
+        ["invoice 2 again"]
+    );
+    let declined = ["--happened=failed=Declined", REFUNDS, ABOUT_REFUNDS];
+    assert_eq!(it.preview(&file, &declined, &cause).await, ["Declined invoice 2"]);
 
     // The other try is an earlier run of the same operation.
-    it.reconcile(&file, &["--not-done=failed", "--yes"]).await;
+    it.reconcile(&file, &["--not-done=failed", REFUNDS, ABOUT_REFUNDS, "--yes"]).await;
     it.lose([2]).await;
-    assert_eq!(
-        it.preview(&file, &["--happened=failed=Declined"], &["row 3: the operation has run again"]).await,
-        NONE
-    );
+    assert_eq!(it.preview(&file, &declined, &["row 3: the operation has run again"]).await, NONE);
 }
 
 #[tokio::test]
@@ -204,10 +206,11 @@ async fn two_ids_for_one_reference_hold_up_only_that_operation() {
     it.lose([1, 9]).await;
     let rows = [("ch_1", 1), ("ch_8", 9), ("ch_9", 9)].map(|(id, order)| ("Payment", "Completed", id, order));
     let parts = ["may have been done twice", "Warning: rows 3 to 4: one reference has several ids"];
-    assert_eq!(it.preview(export(&rows), &[COMPLETED], &parts).await, ["ch_1 invoice 1"]);
+    let flags = [COMPLETED, ABOUT_REFUNDS, "--all-rows"];
+    assert_eq!(it.preview(export(&rows), &flags, &parts).await, ["ch_1 invoice 1"]);
 
     it.payment(101, Some(9), json!("ch_8")).await;
-    assert_eq!(it.preview(export(&rows), &[COMPLETED], &["rows of other calls"]).await, NONE);
+    assert_eq!(it.preview(export(&rows), &flags, &["rows of other calls"]).await, NONE);
 }
 
 #[tokio::test]
@@ -232,7 +235,7 @@ async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_
         &["--where=Type=Payment", ABOUT_PAYMENTS],
         &["--where=Currency=USD"],
         &["--where=Currency=USD", ABOUT_REFUNDS],
-        &[ABOUT_REFUNDS],
+        &[ABOUT_REFUNDS, "--all-rows"],
         &[],
     ];
     let is_payment_in_doubt = |order: u32| order > 12;
@@ -306,13 +309,13 @@ async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_
             }
         }
         assert!(
-            decided.iter().sum::<u64>() >= 2 * seeds,
+            decided.iter().sum::<u64>() >= seeds,
             "only {decided:?} decisions with ids such as {}",
             ledger[0].1
         );
-        let [filtered, about_refunds, about_payments, ..] = decided;
+        let [without_effect, about_refunds, about_payments, ..] = decided;
         let rounds = seeds / CHOICES.len() as u64;
-        let is_useful = filtered >= 3 * rounds && about_refunds >= 5 * rounds && about_payments >= rounds;
+        let is_useful = without_effect == 0 && about_refunds >= 5 * rounds && about_payments >= rounds;
         assert!(is_useful, "only {decided:?} decisions with ids such as {}", ledger[0].1);
     }
 }

@@ -286,7 +286,7 @@ async fn a_sealed_job_needs_the_keyring_or_is_discarded(incident: Incident) {
 
 async fn a_check_fails_for_a_job_that_is_overdue(incident: Incident) {
     let shop = Shop::of(&incident).await;
-    let check = async |code| incident.tells(&["--check", "--waiting", "1h"], code, &[]).await;
+    let check = async |code| incident.tells(&["--check"], code, &[]).await;
     shop.emit([Message::json("order.paid", "").expect("an event")]).await;
     let delayed = name_of(&shop.job("payout")).message_at("k", "429".to_owned(), SystemTime::now() + DAY);
     shop.emit([delayed.expect("a message")]).await;
@@ -296,7 +296,7 @@ async fn a_check_fails_for_a_job_that_is_overdue(incident: Incident) {
     assert!(check(5).await.contains("! 2 messages wait"));
     shop.pass(&["payout"], 20).await;
     check(5).await;
-    incident.tells(&["--check"], 0, &[]).await;
+    incident.tells(&["--check", "--waiting", "2d"], 0, &[]).await;
     assert_eq!(incident.json(&["--check"]).await["needs_retry_is_partial"], false);
 }
 
@@ -365,8 +365,9 @@ async fn a_preview_warns_of_a_paid_twin(incident: Incident) {
         .expect("written");
     let reconcile =
         ["reconcile", export.to_str().expect("a path"), "--not-done", "lost", "--why", "export", "--yes"];
-    let text = incident.tells(&reconcile, 0, &[&twin, "2 decisions are written"]).await;
-    assert_eq!(text.matches("Warning").count(), 1, "{text}");
+    incident
+        .tells(&reconcile, 5, &[&Incident::id(3).name(), "decide it alone", "1 decision is written"])
+        .await;
 
     let shop = Shop::of(&incident).await;
     assert!(shop.job("payout").run("k", "call".to_owned()).await.is_err());

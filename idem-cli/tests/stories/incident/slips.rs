@@ -108,7 +108,12 @@ async fn the_row_of_another_call_decides_nothing(incident: Incident) {
         row("Payment", "Denied", "9CD05013RG002899P", 4),
     ];
     let file = "Type,Status,Transaction ID,Reference\n".to_owned() + &rows.concat();
-    let flags = ["--happened=Completed=<Transaction ID>", "--not-done=Denied", "--where=Type=Refund"];
+    let flags = [
+        "--happened=Completed=<Transaction ID>",
+        "--not-done=Denied",
+        "--where=Type=Refund",
+        "--effect=charge",
+    ];
     let causes = ["row 2: its id is a result of", "rows of other calls"];
     assert_eq!(incident.preview(&file, &flags[..2], &causes).await, NONE);
     let causes = ["row 4: the row may be about an earlier try", "Type: Refund; Status: Completed"];
@@ -243,7 +248,10 @@ async fn a_shared_customer_is_no_repeated_id_and_a_double_charge_is_named() {
     it.preview(file, &flags, &["decides 2 of 2", "Warning: rows 2 to 3: one of its ids"]).await;
     let file =
         "reference,status,id\n\"invoice 1, 25 EUR\",happened,re_1\n\"invoice 1, 25 EUR\",happened,re_2";
-    assert_eq!(it.preview(file, &[], &["may have been done twice"]).await, NONE);
+    assert_eq!(
+        it.preview(file, &["--effect=charge", "--all-rows"], &["may have been done twice"]).await,
+        NONE
+    );
 }
 
 #[tokio::test]

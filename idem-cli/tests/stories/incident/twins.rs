@@ -15,30 +15,29 @@ async fn a_twin_that_is_still_open_gets_a_warning(incident: Incident) {
     for (number, reference) in [(1, "order A"), (2, "order A"), (3, "order B")] {
         incident.send(number, reference, None).await;
     }
-    let warnings = async |rows: &[(u32, &str)], flag: &str| {
+    let plan = async |rows: &[(u32, &str)]| {
         let lines: Vec<_> =
             rows.iter().map(|(number, cells)| format!("{},{cells}\n", incident.key(*number))).collect();
         let file = format!("Key,Status,ID\nother,Paid,ch_0\n{}", lines.concat());
-        let said = incident.reconcile(file, &[MEANINGS[0], MEANINGS[1], flag, "--json"]).await;
-        let plan: Value = serde_json::from_str(&said.text).expect(&said.error);
-        assert_eq!(plan["decisions"].as_array().map(Vec::len), Some(rows.len()), "a warning refuses nothing");
-        serde_json::from_value::<Vec<String>>(plan["warnings"].clone()).expect("warnings")
+        let said = incident.reconcile(file, &[MEANINGS[0], MEANINGS[1], "--dry-run", "--json"]).await;
+        serde_json::from_str::<Value>(&said.text).expect(&said.error)
     };
     let twin = Incident::id(2).name();
-    for (other_row, count, words) in [
-        ((2, "Paid,ch_2"), 1, "its call happened"),
-        ((2, "Failed,"), 2, "its call is made again too"),
-        ((3, "Failed,"), 1, "in doubt"),
-    ] {
-        let warnings = warnings(&[(1, "Failed,"), other_row], "--dry-run").await;
-        assert!(
-            warnings.len() == count && warnings.concat().contains(&format!("{twin} ({words})")),
-            "{warnings:?}"
-        );
+    for (other_row, decisions) in [((2, "Paid,ch_2"), 1), ((2, "Failed,"), 0), ((3, "Failed,"), 1)] {
+        let plan = plan(&[(1, "Failed,"), other_row]).await;
+        assert_eq!(plan["decisions"].as_array().map(Vec::len), Some(decisions), "{plan}");
+        assert!(plan["problems"].to_string().contains(&format!("since {twin} may pay")), "{plan}");
     }
+    let both_paid = plan(&[(1, "Paid,ch_1"), (2, "Paid,ch_2")]).await;
+    assert_eq!(both_paid["decisions"].as_array().map(Vec::len), Some(2), "both are booked");
+    assert!(
+        both_paid["warnings"].to_string().contains(&format!("{twin} (its call happened)")),
+        "{both_paid}"
+    );
 
     // The twin is decided first, and has not made its call again yet.
-    warnings(&[(2, "Failed,")], "--yes").await;
+    let said = incident.settle(2, &["--not-done=charge"], "--yes").await;
+    assert!(said.code == 0 && said.text.contains("(in doubt)"), "{said:?}");
     let shown = incident.json(&["show", "order-1"]).await;
     let seen = format!("order-1@{}", shown["version"].as_str().expect("a version"));
     let said = incident.idem(&["settle", &seen, "--not-done=charge", "--why=checked", "--yes"]).await;

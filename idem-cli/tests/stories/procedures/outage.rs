@@ -81,9 +81,9 @@ async fn an_outage_with_declines_and_absent_rows_is_worked_through() {
     fs::write(shop.folder.path().join("export.csv"), export).expect("written");
 
     let said = shop.follow("Settle what was paid").await;
-    assert!(said.text.contains("decides 2 of 5") && said.text.contains("1 without a row"), "{said:?}");
+    assert!(said.text.contains("decides 1 of 5") && said.text.contains("1 without a row"), "{said:?}");
     let said = shop.follow("Settle the declines").await;
-    assert!(said.text.contains("decides 1 of 3"), "{said:?}");
+    assert!(said.text.contains("decides 2 of 4") && !said.text.contains("Warning"), "{said:?}");
     // The call with two rows is still in doubt, and so is the one without a row.
     for (key, language) in [("k4", "sh"), ("k5", "text")] {
         let shown = paste(shop.folder.path(), &format!("idem show {key}")).await;
@@ -92,7 +92,7 @@ async fn an_outage_with_declines_and_absent_rows_is_worked_through() {
     }
 
     for (order, response) in
-        [(1, Some("ch_1")), (2, Some("declined")), (3, Some("new")), (4, Some("ch_4")), (5, Some("new"))]
+        [(1, Some("ch_1")), (2, Some("declined")), (3, Some("declined")), (4, Some("ch_4")), (5, Some("new"))]
     {
         assert_eq!(shop.charge(order, Some("new")).await.as_deref(), response, "{order}");
     }

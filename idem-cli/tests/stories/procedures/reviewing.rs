@@ -74,7 +74,7 @@ async fn review(folder: &Path, bank: &Bank, databases: &str, wait: impl AsyncFn(
         writeln!(export, "{key},{key}").expect("a row");
     }
     fs::write(folder.join("refunds.csv"), export).expect("the export");
-    let audit = "idem audit refunds.csv --id-column id --key-column key --effect refund --booked - || true";
+    let audit = "idem audit refunds.csv --id-column id --key-column key --effect refund --booked - --min-paid 1 || true";
     assert!(run(audit).await.text.contains("unbooked: re_manual"));
     let history = run(step("$OLD_URL")).await.text;
     assert!(history.contains("paid by hand") && history.contains("the token was stolen"), "{history}");

@@ -89,6 +89,17 @@ impl<'a> Calls<'a> {
         self.chosen_effect.as_deref()
     }
 
+    /// The beginning of the chosen names, if the choice is such as `payout *`.
+    pub(super) fn chosen_start(&self) -> Option<&str> {
+        self.chosen_effect()?.strip_suffix('*').filter(|start| !start.is_empty())
+    }
+
+    /// Whether the rows may be about this effect.
+    pub(super) fn is_chosen(&self, effect: &str) -> bool {
+        self.chosen_effect().is_none_or(|chosen| chosen == effect)
+            || self.chosen_start().is_some_and(|start| effect.starts_with(start))
+    }
+
     /// The labels of the open effects, the most frequent first.
     pub(super) fn effects(&self) -> Vec<String> {
         let mut counts = BTreeMap::<_, usize>::new();
@@ -126,7 +137,7 @@ impl<'a> Calls<'a> {
         let cell = visible(cell);
         let calls = self.ids.get(&cell.to_ascii_lowercase()).or_else(|| self.references.get(&cell));
         let calls = calls.into_iter().flatten().map(|(case, effect)| Call { case: *case, effect });
-        calls.filter(|call| self.chosen_effect().is_none_or(|chosen| chosen == call.effect)).collect()
+        calls.filter(|call| self.is_chosen(call.effect)).collect()
     }
 }
 

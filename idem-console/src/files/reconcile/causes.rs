@@ -32,6 +32,16 @@ pub(super) fn choose_the_effect(effect: &str) -> String {
     format!(". If all kept rows are about {}, say so{}", label(effect), Flag::Effect)
 }
 
+pub(super) fn unknown_kind() -> String {
+    format!(
+        "it matches only by its reference, which a payment shares with its refund; say which effect the rows are \
+         about{}, and either keep only its rows with a filter{} or say that all rows are about it{}",
+        Flag::Effect,
+        Flag::Where,
+        Flag::AllRows
+    )
+}
+
 /// A row names several calls in doubt.
 pub(super) fn several_in_doubt(matched: &[Call<'_>], calls: &Calls<'_>, columns: &Columns<'_>) -> String {
     let name = |call: &Call<'_>| calls.case(*call).map(|case| call_of(call.effect, &case.name()));

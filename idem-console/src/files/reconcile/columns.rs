@@ -92,6 +92,13 @@ impl<'a> Columns<'a> {
         self.filter.as_ref().is_none_or(|(at, value)| row.cell(*at).to_lowercase() == *value)
     }
 
+    /// Whether it is known which kind of call the kept rows are about. A payment has the reference of its refund.
+    pub(super) fn has_known_kind(&self, reading: &Reading) -> bool {
+        let is_filtered = self.filter.as_ref().is_some_and(|(at, _)| Some(*at) != self.status);
+        // Only our own list has a version.
+        self.version.is_some() || reading.effect.is_some() && (is_filtered || reading.is_of_one_kind)
+    }
+
     /// The result that is used unless a person gives one.
     pub(super) fn default_result(&self) -> String {
         self.result.map(|at| format!("<{}>", self.header.cell(at))).unwrap_or_default()

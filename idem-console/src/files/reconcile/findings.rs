@@ -39,7 +39,7 @@ pub(super) fn findings(
         if rows().all(|it| it.says.is_err()) {
             continue;
         }
-        if calls.chosen_effect().is_some() && case.open().len() > 1 {
+        if !case.open().iter().all(|it| calls.is_chosen(it)) {
             let open = causes::listed(case.open().iter().map(|it| label(it)).collect());
             let keys = if rows().any(|it| it.is_by_reference) { "use provider keys and " } else { "" };
             problem(&format!(

@@ -93,7 +93,8 @@ impl Plan {
                 causes::listed(statuses)
             )
         };
-        statuses.retain(|result, statuses| !result.is_empty() && statuses.len() > 1);
+        // `null` is the result of each kind of decline.
+        statuses.retain(|result, statuses| !matches!(*result, "" | "null") && statuses.len() > 1);
         statuses.into_iter().map(warning).collect()
     }
 

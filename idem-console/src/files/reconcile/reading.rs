@@ -11,8 +11,11 @@ pub struct Reading {
     pub meanings: Vec<(String, Meaning)>,
     /// Only rows that have this value in this column are read.
     pub filter: Option<(String, String)>,
-    /// The kept rows are about the effect of this name or label, and no other effect is decided.
+    /// The kept rows are about the effect of this name or label, and no other effect is decided. `payout *` means
+    /// each name with that beginning.
     pub effect: Option<String>,
+    /// Whether all rows are about that effect, so that the file needs no filter.
+    pub is_of_one_kind: bool,
     /// Whether a meaning that no row needs is reported. A page keeps those of the column that it showed before.
     pub needs_each_meaning: bool,
     /// As for [`Desk::settle`](crate::Desk::settle).

@@ -76,7 +76,8 @@ impl<'a> Comparison<'a> {
 
     /// Refuses each row whose reference or id also belongs to another call.
     pub(super) fn refuse_reused(&self, calls: &Calls<'_>, rows: &mut Rows<'a>, warnings: &mut Remarks) {
-        let about = if calls.chosen_effect().is_some() { About::OneEffect } else { About::AnyEffect };
+        let is_one = calls.chosen_effect().is_some() && calls.chosen_start().is_none();
+        let about = if is_one { About::OneEffect } else { About::AnyEffect };
         let is_filtered = self.columns.filter.is_some();
         let disproved = self.disproved_effects(calls, rows);
         let way_out = |said: &Said<'_>, call: Call<'a>, case: &Case| {
