@@ -6,7 +6,9 @@ use tokio::{task::spawn_blocking, time::Instant};
 
 use crate::{JSON, Way};
 
-pub(crate) const WAYS: [Way<fn(&Idempotency) -> Route>; 5] = [
+type Routing = fn(&Idempotency) -> Route;
+
+pub(crate) const WAYS: [Way<Routing>; 5] = [
     Way { name: "bare", route: |_| web::post().to(charge), keys: u64::MAX },
     Way { name: "at_most_once", route: |idem| web::post().to(idem.at_most_once(charge)), keys: u64::MAX },
     Way { name: "repeatable", route: |idem| web::post().to(idem.repeatable(charge)), keys: u64::MAX },

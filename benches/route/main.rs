@@ -48,7 +48,9 @@ struct Way<R> {
     keys: u64,
 }
 
-const WAYS: [Way<fn(&Idempotency) -> MethodRouter>; 6] = [
+type Routing = fn(&Idempotency) -> MethodRouter;
+
+const WAYS: [Way<Routing>; 6] = [
     Way { name: "bare", route: |_| post(charge), keys: u64::MAX },
     Way { name: "at_most_once", route: |idem| post(idem.at_most_once(charge)), keys: u64::MAX },
     Way { name: "repeatable", route: |idem| post(idem.repeatable(charge)), keys: u64::MAX },

@@ -39,7 +39,8 @@ pub(crate) const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLos
 pub(crate) const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
 
 pub(crate) const OVERLAP: &str = "these calls ran at the same time. Does each write read the record and then the clock, and store \
-    its result, under one lock or one checked swap?";
+    its result, under one lock or one checked swap? Does a sweep check a record again as it deletes it? Can an \
+    index or a cache be stale?";
 
 /// The time at which a case stops repeating, so that a slow store gets fewer rounds instead of a failure.
 #[derive(Clone, Copy)]

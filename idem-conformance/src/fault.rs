@@ -298,5 +298,5 @@ impl Admin for Faulty {
     }
 
     idem_core::__forward!(self, self.store => drop_answers sweep_decisions erase_scope export_rows
-        import_rows);
+        import_rows log_actions list_log);
 }

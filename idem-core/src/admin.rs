@@ -5,6 +5,7 @@ mod doubt;
 mod erased;
 mod jobs;
 mod list;
+mod log;
 mod notes;
 mod search;
 mod stop_retry;
@@ -30,6 +31,8 @@ pub use doubt::{Doubt, Recorded};
 pub use erased::Erased;
 pub use jobs::{JobFilter, JobListing};
 pub use list::{Counts, Filter, Listing};
+#[doc(hidden)]
+pub use log::{LogEntry, LogFilter, LogTable};
 pub use notes::Notes;
 pub use search::{Search, Wanted};
 pub use stop_retry::{retry, stop};
@@ -108,6 +111,7 @@ pub trait Admin: KeyStore {
     }
 
     /// Deletes at most `limit` decisions that were made at least `older_than` ago, and returns their number.
+    /// The stores of idem count the logged actions of operators as decisions, here and in an erase.
     ///
     /// # Errors
     /// The errors of [`drop_answers`](Self::drop_answers).
@@ -161,6 +165,19 @@ pub trait Admin: KeyStore {
     /// A dropped call may have added the first rows, each of them whole.
     async fn import_rows(&self, _rows: &[Row]) -> Result<(), StoreError> {
         Err(StoreError::unsupported("import_rows"))
+    }
+
+    /// Adds those of these actions that the log lacks, and returns their number. Not a stable interface.
+    #[doc(hidden)]
+    async fn log_actions(&self, _actions: &[LogEntry]) -> Result<u64, StoreError> {
+        Err(StoreError::unsupported("log_actions"))
+    }
+
+    /// Returns the next entries of one table of the log, the newest first. A table that no migration has created
+    /// yet is empty. Not a stable interface.
+    #[doc(hidden)]
+    async fn list_log(&self, _table: LogTable, _filter: &LogFilter) -> Result<Vec<LogEntry>, StoreError> {
+        Err(StoreError::unsupported("list_log"))
     }
 }
 

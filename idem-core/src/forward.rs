@@ -43,7 +43,7 @@ macro_rules! __forward {
         release ended key_status cancel_key max_recovery_data identity takes_unsynced_claims
         takes_start_records); };
     (@Admin ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => sweep stuck find resolve decisions
-        drop_answers sweep_decisions erase_scope export_rows import_rows); };
+        drop_answers sweep_decisions erase_scope export_rows import_rows log_actions list_log); };
     (@Search ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => search latest_decisions place
         list_records count_begun count_states messages_of list_jobs find_messages failing_events
         tables_with_row_security); };
@@ -85,6 +85,10 @@ macro_rules! __forward {
     (@export_rows $to:tt) => { $crate::__forward!($to
         export_rows<'a>(table: Table, after: Option<&'a Row>) -> Vec<Row>); };
     (@import_rows $to:tt) => { $crate::__forward!($to import_rows<'a>(rows: &'a [Row]) -> ()); };
+    (@log_actions $to:tt) => { $crate::__forward!($to
+        log_actions<'a>(actions: &'a [$crate::admin::LogEntry]) -> u64); };
+    (@list_log $to:tt) => { $crate::__forward!($to list_log<'a>(table: $crate::admin::LogTable,
+        filter: &'a $crate::admin::LogFilter) -> Vec<$crate::admin::LogEntry>); };
 
     (@search $to:tt) => { $crate::__forward!($to search<'a, 'b>(wanted: &'a Wanted<'b>) -> Vec<Record>); };
     (@latest_decisions $to:tt) => { $crate::__forward!($to

@@ -102,7 +102,7 @@ fn fill(target: &mut Value, more: Value) {
 fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     let target = |it: &&Value| {
         let pointer = it["$ref"].as_str()?.strip_prefix('#')?;
-        document.pointer(&pointer.replace("%7B", "{").replace("%7D", "}").replace("%20", " "))
+        document.pointer(&percent_encoding::percent_decode_str(pointer).decode_utf8().ok()?)
     };
     // The limit ends a circle of references.
     successors(Some(value), target).take(32).last().unwrap_or(value)

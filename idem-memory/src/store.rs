@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use idem_core::{
     KeyId, KeyStatus, KeyStore, Scope, StoredResponse,
     admin::{
-        Admin, Decided, Decision, Erased, LoggedDecision, Stuck,
+        Admin, Decided, Decision, Erased, LogEntry, LogFilter, LogTable, LoggedDecision, Stuck,
         copy::{Row, Table},
     },
     error::StoreError,
@@ -44,13 +44,21 @@ pub struct MemoryStore {
     room: Room,
     /// The log of decisions. Each entry is added under the lock of its record.
     log: Arc<Mutex<HashMap<KeyId, Vec<LoggedDecision>>>>,
+    /// The logged actions of operators.
+    actions: Arc<Mutex<Vec<LogEntry>>>,
     clock: Clock,
 }
 
 impl MemoryStore {
     /// Creates an empty store that uses the clock of the system.
     pub fn new() -> Self {
-        Self { shards: Arc::new(Shards::new()), room: Room::new(), log: Arc::default(), clock: Clock::System }
+        Self {
+            shards: Arc::new(Shards::new()),
+            room: Room::new(),
+            log: Arc::default(),
+            actions: Arc::default(),
+            clock: Clock::System,
+        }
     }
 
     /// Creates an empty store with a clock that a test controls.
@@ -112,6 +120,10 @@ impl MemoryStore {
 
     fn log(&self) -> MutexGuard<'_, HashMap<KeyId, Vec<LoggedDecision>>> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn actions(&self) -> MutexGuard<'_, Vec<LogEntry>> {
+        self.actions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -235,6 +247,8 @@ impl Admin for MemoryStore {
                 entries.extract_if(.., |it| it.at + older_than <= now).take(limit as usize - swept).count();
             !entries.is_empty()
         });
+        let is_old = |it: &mut LogEntry| it.place().0 + older_than <= now;
+        swept += self.actions().extract_if(.., is_old).take(limit as usize - swept).count();
         Ok(swept as u64)
     }
 
@@ -248,5 +262,27 @@ impl Admin for MemoryStore {
 
     async fn import_rows(&self, rows: &[Row]) -> Result<(), StoreError> {
         rows.iter().try_for_each(|row| self.import(row))
+    }
+
+    async fn log_actions(&self, actions: &[LogEntry]) -> Result<u64, StoreError> {
+        let (mut all, mut added) = (self.actions(), 0);
+        for mut action in actions.iter().cloned() {
+            if all.iter().all(|it| it.id != action.id) {
+                action.at.get_or_insert_with(|| self.clock.now());
+                all.push(action);
+                added += 1;
+            }
+        }
+        Ok(added)
+    }
+
+    async fn list_log(&self, table: LogTable, filter: &LogFilter) -> Result<Vec<LogEntry>, StoreError> {
+        let of_key = |(id, entries): (KeyId, Vec<_>)| {
+            entries.into_iter().map(move |it| LogEntry::of_decision(id.clone(), it))
+        };
+        Ok(match table {
+            LogTable::Decisions => filter.select(self.log().clone().into_iter().flat_map(of_key)),
+            LogTable::Actions => filter.select(self.actions().clone()),
+        })
     }
 }

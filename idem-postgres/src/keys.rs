@@ -4,6 +4,7 @@ mod admin;
 mod claim;
 mod copy;
 mod list;
+mod log;
 mod operation_tx;
 mod parts;
 mod row_security;

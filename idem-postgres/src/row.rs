@@ -97,14 +97,17 @@ impl Columns<'_> {
             "resumed" => "resumed",
             _ => return Err(self.corrupt("decision")),
         };
-        let decided = Decided::new(self.value::<&str>("decided_by")?, self.value::<&str>("reason")?)
-            .map_err(|error| self.corrupt("decided_by or reason").with_source(error))?;
         Ok(LoggedDecision {
             operation: self.operation_id()?,
             decision,
-            decided,
+            decided: self.decided()?,
             at: self.time("decided_at")?,
         })
+    }
+
+    pub(crate) fn decided(&self) -> Result<Decided, StoreError> {
+        Decided::new(self.value::<&str>("decided_by")?, self.value::<&str>("reason")?)
+            .map_err(|error| self.corrupt("decided_by or reason").with_source(error))
     }
 
     pub(crate) fn record(&self) -> Result<Record, StoreError> {

@@ -208,8 +208,8 @@ impl Settings {
     }
 
     /// The plain names of all tables of the store.
-    pub(crate) fn tables(&self) -> [String; 7] {
-        ["", "_late", "_part", "_decision", "_inbox", "_outbox", "_migration"]
+    pub(crate) fn tables(&self) -> [String; 8] {
+        ["", "_late", "_part", "_decision", "_action", "_inbox", "_outbox", "_migration"]
             .map(|it| format!("{}{it}", self.table))
     }
 

@@ -28,6 +28,7 @@ mod guard;
 mod inbox;
 mod keys;
 mod list;
+mod log;
 mod operators;
 mod outbox;
 mod parts;
@@ -85,6 +86,7 @@ statements! {
     SearchAny SearchSameRequest SearchContent SearchContentParts SearchEffect SearchEffectParts LatestDecisions Place
     ListNewest ListInScope ListInProgress ListWindow CountScope CountBegun CountStates MessagesOf
     WaitingJobs DeadJobs FindMessages FailingEvents
+    LogActions ListActions ListDecisions SweepActions EraseActions
     Identity Outcome BeforeCommit RoleOfStore RoleOfApplication
 }
 
@@ -99,6 +101,7 @@ impl Statement {
                 | Self::ImportRecords
                 | Self::ImportDecisions
                 | Self::ImportEvents
+                | Self::LogActions
                 | Self::ImportMessages
                 | Self::InboxOnce
                 | Self::OutboxAdd

@@ -159,5 +159,5 @@ impl<S: Admin> Admin for NegativeCache<S> {
     }
 
     idem_core::__forward!(self, self.store => sweep stuck find decisions drop_answers sweep_decisions
-        erase_scope export_rows import_rows);
+        erase_scope export_rows import_rows log_actions list_log);
 }

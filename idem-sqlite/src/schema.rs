@@ -15,10 +15,11 @@ use crate::{
 };
 
 const TABLES: &str = include_str!("../migrations/0001_tables.sql");
-/// The optional indexes, each with its name and its SQL. The store also works without them.
-const INDEXES: [(&str, &str); 2] = [
+/// The optional indexes and tables, each with its name and its SQL. The store also works without them.
+const OPTIONAL: [(&str, &str); 3] = [
     ("idempotency_key_created", include_str!("../migrations/0002_index.sql")),
     ("idempotency_key_outbox_created", include_str!("../migrations/0003_waiting.sql")),
+    ("idempotency_key_action", include_str!("../migrations/0004_actions.sql")),
 ];
 
 impl SqliteStore {
@@ -41,8 +42,8 @@ impl SqliteStore {
             if Meta::read(&mut write).await?.is_none() {
                 sqlx::raw_sql(TABLES).execute(&mut *write).await?;
             }
-            for (_, index) in INDEXES {
-                sqlx::raw_sql(index).execute(&mut *write).await?;
+            for (_, sql) in OPTIONAL {
+                sqlx::raw_sql(sql).execute(&mut *write).await?;
             }
             write.commit(database).await
         })
@@ -68,16 +69,16 @@ impl SqliteStore {
     /// As for [`needs_migration`](Self::needs_migration).
     pub async fn migration(&self) -> Result<String, StoreError> {
         if self.needs_migration().await? {
-            let indexes = INDEXES.map(|(_, index)| index).concat();
-            return Ok(format!("BEGIN;\n{TABLES}\n{indexes}COMMIT;\n"));
+            let optional = OPTIONAL.map(|(_, sql)| sql).concat();
+            return Ok(format!("BEGIN;\n{TABLES}\n{optional}COMMIT;\n"));
         }
         named("migrate", async {
             let mut snapshot = self.database.snapshot().await?;
             let mut missing = String::new();
-            for (name, index) in INDEXES {
+            for (name, sql) in OPTIONAL {
                 let found = sqlx::query("SELECT 1 FROM sqlite_schema WHERE name = $1").bind(name);
                 if found.fetch_optional(&mut *snapshot).await?.is_none() {
-                    missing.push_str(index);
+                    missing.push_str(sql);
                 }
             }
             Ok(if missing.is_empty() { missing } else { format!("BEGIN;\n{missing}COMMIT;\n") })

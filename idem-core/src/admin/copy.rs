@@ -1,5 +1,6 @@
 //! Copies all rows of one store into another. `docs/guides/backends.md` has the steps of a move.
 
+mod actions;
 mod row;
 
 use std::{cmp::Ordering, collections::VecDeque};
@@ -36,7 +37,8 @@ enum Pass {
     Compare,
 }
 
-/// Adds the records, decisions, inbox markers and messages of `from` to `to`, and then compares both.
+/// Adds the records, decisions, inbox markers and messages of `from` to `to`, and then compares both. Between the
+/// stores of idem, it also copies the logged actions of operators.
 ///
 /// No process may use either store meanwhile. Nothing is overwritten, and `from` is only read. Memory does
 /// not grow with the number of rows. `progress` gets the name of the pass (`checking`, `copying` or
@@ -60,14 +62,21 @@ pub async fn run(
         ));
     }
     let mut copied = TABLES.map(|table| Copied { table, rows: 0, added: 0, only_in_target: 0 });
+    let mut actions = None;
     for (pass, name) in [(Pass::Check, "checking"), (Pass::Add, "copying"), (Pass::Compare, "comparing")] {
+        if pass == Pass::Add {
+            // They come first, since their table or its grant is the most likely to be missing.
+            actions = actions::copy(from, to).await?;
+        }
         for counts in &mut copied {
             let table = counts.table;
             merge(from, to, pass, counts, &mut |rows| progress(name, table, rows)).await?;
         }
     }
     let [records, decisions, inbox, queues, outbox] = copied;
-    Ok(vec![records, decisions, inbox, Copied { added: outbox.added + queues.added, ..outbox }])
+    let mut copied = vec![records, decisions, inbox, Copied { added: outbox.added + queues.added, ..outbox }];
+    copied.extend(actions);
+    Ok(copied)
 }
 
 /// Makes one pass over one table, by reading the sorted rows of both stores side by side.

@@ -8,7 +8,7 @@ use crate::KeyId;
 pub struct Erased {
     /// The records that became tombstones.
     pub records: u64,
-    /// The decisions that were deleted.
+    /// The decisions and the logged actions that were deleted.
     pub decisions: u64,
     /// The published messages that were deleted.
     pub messages: u64,

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::{Admin, Decided, Decision};
+use super::{Admin, Decided, Decision, LogEntry};
 use crate::{
     Error,
     error::ErrorKind,
@@ -22,7 +22,7 @@ const LEASE: Duration = Duration::from_secs(30);
 /// listed as [stopped](super::Stuck::is_stopped).
 ///
 /// It undoes nothing. A reconciliation still settles what is in doubt, and the client's own retry still runs.
-/// If the operation is in doubt, it stays so, and the log of decisions gets an entry.
+/// An operation in doubt stays so. On the stores of idem, the log gets an entry.
 ///
 /// # Errors
 /// `ClaimLost` if the operation runs at this moment, or has ended. `Corrupt` if its journal cannot be read.
@@ -31,7 +31,9 @@ const LEASE: Duration = Duration::from_secs(30);
 /// # Cancel safety
 /// A dropped call is like one that has returned `Unknown`.
 pub async fn stop(store: &dyn Admin, seen: &Record, decided: &Decided) -> Result<(), Error> {
-    apply_command(store, seen, true, format!("stopped by {}: {}", decided.by(), decided.reason())).await
+    apply_command(store, seen, true, format!("stopped by {}: {}", decided.by(), decided.reason())).await?;
+    log(store, seen, "stopped", decided).await;
+    Ok(())
 }
 
 /// Lets the worker run an operation again, after [`stop`] or after [a limit](crate::worker::Worker#limits).
@@ -44,13 +46,25 @@ pub async fn stop(store: &dyn Admin, seen: &Record, decided: &Decided) -> Result
 /// # Cancel safety
 /// As for [`stop`].
 pub async fn retry(store: &dyn Admin, seen: &Record, decided: &Decided) -> Result<(), Error> {
-    apply_command(
-        store,
-        seen,
-        false,
-        format!("given back to the worker by {}: {}", decided.by(), decided.reason()),
-    )
-    .await
+    let text = format!("given back to the worker by {}: {}", decided.by(), decided.reason());
+    apply_command(store, seen, false, text).await?;
+    log(store, seen, "retried", decided).await;
+    Ok(())
+}
+
+async fn log(store: &dyn Admin, seen: &Record, action: &str, decided: &Decided) {
+    let mut entry = LogEntry::new(action, "", decided.clone());
+    (entry.key, entry.operation) = (Some(seen.id.clone()), Some(seen.operation));
+    entry.write(store).await;
+}
+
+impl Decided {
+    /// Returns whether idem has made this decision only to store a stop or a retry. Not a stable interface.
+    #[doc(hidden)]
+    pub fn is_note(&self) -> bool {
+        // The rest of the sentence differs between releases.
+        self.by() == "idem" && self.reason().starts_with("only to note ")
+    }
 }
 
 /// Writes a stop, or a retry if `stop` is false, into the journal of an operation whose lease is over.

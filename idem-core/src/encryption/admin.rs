@@ -60,5 +60,5 @@ impl<S: Admin> Admin for Encrypted<S> {
     }
 
     crate::__forward!(self, self.store => sweep decisions drop_answers sweep_decisions erase_scope
-        export_rows import_rows);
+        export_rows import_rows log_actions list_log);
 }

@@ -1,4 +1,4 @@
-//! Runs the calls of a store on tokio's blocking threads, for a driver that blocks, such as files, RocksDB or
+//! Runs the calls of a store on tokio's blocking threads, for a driver that blocks, such as files, `RocksDB` or
 //! rusqlite.
 //!
 //! Put the whole of a call into one closure: take the lock, read the record and the clock, write, and only

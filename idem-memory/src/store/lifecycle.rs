@@ -42,6 +42,12 @@ impl MemoryStore {
             });
             !entries.is_empty()
         });
+        self.actions().retain(|entry| {
+            let goes = entry.key.as_ref().is_some_and(|id| id.scope() == scope)
+                && entry.operation.is_none_or(|operation| !open.contains(&operation));
+            erased.decisions += u64::from(goes);
+            dry_run || !goes
+        });
         erased
     }
 

@@ -39,9 +39,10 @@ enum Placement {
 }
 
 /// The placement of each table, by suffix. The table `_late` is not used on Citus, and may be anywhere.
-const PLACEMENTS: [(&str, Placement); 6] = [
+const PLACEMENTS: [(&str, Placement); 7] = [
     ("", Placement::Keys),
     ("decision", Placement::WithKeys),
+    ("action", Placement::WithKeys),
     ("part", Placement::WithKeys),
     ("inbox", Placement::OneShard),
     ("outbox", Placement::OneShard),
@@ -130,8 +131,10 @@ impl<'a> Layout<'a> {
 
     /// The names of the tables that Citus does not have yet, and of the index if it is missing.
     pub(super) fn missing(&self) -> Vec<String> {
-        let tables =
-            PLACEMENTS.into_iter().map(|(suffix, _)| suffix).filter(|it| self.placement(it).is_none());
+        // The migration that creates this table distributes it like the keys.
+        let is_pending = |suffix: &str| suffix == "action" && self.get(suffix).is_none();
+        let tables = PLACEMENTS.into_iter().map(|(suffix, _)| suffix);
+        let tables = tables.filter(|it| self.placement(it).is_none() && !is_pending(it));
         tables.chain(self.get(OPEN).is_none().then_some(OPEN)).map(|it| self.name(it)).collect()
     }
 

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use idem_core::{
     KeyId, Scope,
     admin::{
-        Admin, Decided, Decision, Erased, LoggedDecision, Stuck,
+        Admin, Decided, Decision, Erased, LogEntry, LogFilter, LogTable, LoggedDecision, Stuck,
         copy::{Row, Table},
     },
     error::{StoreError, StoreErrorKind},
@@ -24,7 +24,7 @@ use tracing::error;
 use uuid::Uuid;
 
 use crate::{
-    connection::{Columns, Kind, bigint, counted, delete, micros},
+    connection::{Columns, Kind, bigint, delete, micros},
     keys::{parts::Split, write::fenced},
     sql::Statement,
     store::{PostgresStore, Unencrypted},
@@ -154,17 +154,13 @@ impl Admin for Unencrypted {
         self.drop_old_responses(older_than, limit).await
     }
 
-    /// Needs the privilege `DELETE` on the table of decisions.
+    /// Needs the privilege `DELETE` on the table of decisions. Without it on that of actions, those stay.
     async fn sweep_decisions(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         check_span("sweep_decisions", "age", older_than)?;
-        let call = self.call(Kind::SweepDecisions);
-        let rows = call
-            .fetch(Statement::SweepDecisions, |query| query.bind(micros(older_than)).bind(i64::from(limit)))
-            .await?;
-        counted(&rows, Kind::SweepDecisions, "swept")
+        self.sweep_log(older_than, limit.into()).await
     }
 
-    /// Needs the privilege `DELETE` on the table of decisions. It reads the whole outbox, in pages. Each
+    /// Needs the privilege `DELETE` on the tables of decisions and actions. It reads the whole outbox, in pages. Each
     /// table then gets [`Settings::call_timeout`](crate::Settings::call_timeout) for an `ANALYZE`, whose
     /// failure is only a warning in the log.
     async fn erase_scope(&self, scope: &Scope, dry_run: bool) -> Result<Erased, StoreError> {
@@ -177,6 +173,14 @@ impl Admin for Unencrypted {
 
     async fn import_rows(&self, rows: &[Row]) -> Result<(), StoreError> {
         self.import(rows).await
+    }
+
+    async fn log_actions(&self, actions: &[LogEntry]) -> Result<u64, StoreError> {
+        self.add_actions(actions).await
+    }
+
+    async fn list_log(&self, table: LogTable, filter: &LogFilter) -> Result<Vec<LogEntry>, StoreError> {
+        self.log(table, filter).await
     }
 }
 

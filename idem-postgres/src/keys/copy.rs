@@ -137,8 +137,9 @@ macro_rules! arrays {
         $query$(.bind($rows.iter().map(|$row| $value).collect::<Vec<_>>()))+
     };
 }
+pub(super) use arrays;
 
-fn uuid(operation: OperationId) -> Uuid {
+pub(super) fn uuid(operation: OperationId) -> Uuid {
     Uuid::from_bytes(operation.to_bytes())
 }
 

@@ -74,9 +74,14 @@ fn head(point: Option<&RecoveryPoint>) -> Option<(u64, &[u8])> {
 }
 
 impl PostgresStore {
-    /// Returns whether the table of parts exists, and this role has these rights on it.
-    pub(crate) async fn parts_allow(&self, kind: Kind, rights: &[&str]) -> Result<bool, StoreError> {
-        let table = self.settings.beside("part");
+    /// Returns whether the table with this suffix exists, and this role has these rights on it.
+    pub(crate) async fn table_allows(
+        &self,
+        kind: Kind,
+        suffix: &str,
+        rights: &[&str],
+    ) -> Result<bool, StoreError> {
+        let table = self.settings.beside(suffix);
         let rows =
             self.call(kind).fetch(Statement::Privileges, |query| query.bind(&table).bind(rights)).await?;
         rows.first().map_or(Ok(false), |row| Columns::of(row, kind.label()).value("allowed"))
@@ -86,7 +91,7 @@ impl PostgresStore {
     /// while this process runs, so only a yes is remembered.
     pub(crate) async fn has_parts(&self, kind: Kind) -> Result<bool, StoreError> {
         if !self.parts.is_usable.load(Relaxed)
-            && self.parts_allow(kind, &["SELECT", "INSERT", "DELETE"]).await?
+            && self.table_allows(kind, "part", &["SELECT", "INSERT", "DELETE"]).await?
         {
             self.parts.is_usable.store(true, Relaxed);
             self.parts.is_missing.store(false, Relaxed);

@@ -28,7 +28,7 @@ use crate::{
 impl Search for Unencrypted {
     async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
         let call = self.call(Kind::Search);
-        let has_parts = || self.parts_allow(Kind::Search, &["SELECT"]);
+        let has_parts = || self.table_allows(Kind::Search, "part", &["SELECT"]);
         let rows = match wanted {
             Wanted::Any { names, operations, keys } => {
                 let uuids: Vec<_> = operations.iter().map(|it| Uuid::from_bytes(it.to_bytes())).collect();

@@ -154,20 +154,25 @@ impl PostgresStore {
 
     pub(super) async fn erase(&self, scope: &Scope, dry_run: bool) -> Result<Erased, StoreError> {
         let (kind, mut erased, mut after) = (Kind::EraseScope, Erased::default(), Some(String::new()));
-        // A role without rights on the parts must get an error, and no report that all is erased.
-        let (exists, parts) = ("SELECT WHERE to_regclass($1) IS NOT NULL", self.settings.beside("part"));
-        let has_parts = !self.call(kind).inspect(exists, |query| query.bind(&parts)).await?.is_empty();
+        // A role without rights on a table must get an error, and no report that all is erased.
+        let (has_parts, has_actions) =
+            (self.has_table(kind, "part").await?, self.has_table(kind, "action").await?);
         let mut operations = Vec::new();
         while let Some(key) = after {
             after = self.erase_page(scope, &key, (has_parts, dry_run), &mut erased, &mut operations).await?;
         }
-        let beside = [Statement::EraseParts, Statement::EraseDecisions];
-        for statement in beside.into_iter().filter(|it| has_parts || *it != Statement::EraseParts) {
+        let beside = [
+            (Statement::EraseParts, "part", has_parts),
+            (Statement::EraseDecisions, "decision", true),
+            (Statement::EraseActions, "action", has_actions),
+        ];
+        let beside: Vec<_> = beside.into_iter().filter(|(.., exists)| *exists).collect();
+        for &(statement, ..) in &beside {
             let rows =
                 self.call(kind).fetch(statement, |query| query.bind(scope.as_str()).bind(!dry_run)).await?;
             let row = Columns::of(rows.first().ok_or_else(|| kept_changing(kind))?, kind.label());
-            if statement == Statement::EraseDecisions {
-                erased.decisions = row.count("erased")?;
+            if statement != Statement::EraseParts {
+                erased.decisions += row.count("erased")?;
             }
         }
         self.erase_messages(operations, dry_run, &mut erased).await?;
@@ -181,7 +186,7 @@ impl PostgresStore {
         }
         // The values that `pg_stats` has sampled are replaced even if nothing was found: an earlier call may
         // have stopped here, or a sweep may have deleted records whose values are still there.
-        self.refresh_statistics(has_parts).await;
+        self.refresh_statistics(beside.iter().map(|(_, suffix, _)| *suffix).collect()).await;
         Ok(erased)
     }
 
@@ -235,8 +240,8 @@ impl PostgresStore {
 
     /// Takes erased content out of `pg_stats`, under a lock that stops no read or write. The server skips a
     /// table that is locked or belongs to another role with a warning, which sqlx logs.
-    async fn refresh_statistics(&self, has_parts: bool) {
-        let beside = ["decision", "outbox"].into_iter().chain(has_parts.then_some("part"));
+    async fn refresh_statistics(&self, suffixes: Vec<&str>) {
+        let beside = suffixes.into_iter().chain(["outbox"]);
         for table in beside.map(|suffix| self.settings.beside(suffix)).chain([self.settings.qualified()]) {
             let analyze = format!("ANALYZE (SKIP_LOCKED) {table}");
             if let Err(error) = self.call(Kind::EraseScope).inspect(analyze, |query| query).await {

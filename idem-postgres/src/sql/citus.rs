@@ -43,6 +43,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         | S::Entomb | S::EntombParts | S::OfScope | S::OldAnswers | S::SweepDecisions | S::EraseParts
         | S::EraseDecisions | S::DeletePublished | S::ExportRecords | S::ExportDecided | S::ImportRecords
         | S::ImportDecisions | S::ListNewest | S::ListInScope | S::ListWindow | S::CountScope | S::CountBegun
+        | S::LogActions | S::ListActions | S::ListDecisions | S::SweepActions | S::EraseActions
         // These tables have a single shard.
         | S::InboxSweep | S::OutboxAdd | S::OutboxBacklog | S::OutboxMark | S::OutboxRemove
         | S::OutboxFail | S::OutboxGiveBack | S::DeadLetters | S::OutboxAgain | S::OutboxRetry

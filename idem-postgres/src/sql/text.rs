@@ -8,6 +8,7 @@ pub(super) struct Tables {
     /// Holds the cursor up to which the sweep has flagged long-running operations.
     pub(super) late: String,
     pub(super) decision: String,
+    pub(super) action: String,
     /// Holds the parts of long recovery points.
     pub(super) part: String,
     pub(super) inbox: String,
@@ -16,9 +17,9 @@ pub(super) struct Tables {
 
 impl Tables {
     pub(super) fn of(settings: &Settings) -> Self {
-        let [late, decision, part, inbox, outbox] =
-            ["late", "decision", "part", "inbox", "outbox"].map(|suffix| settings.beside(suffix));
-        Self { keys: settings.qualified(), late, decision, part, inbox, outbox }
+        let [late, decision, action, part, inbox, outbox] =
+            ["late", "decision", "action", "part", "inbox", "outbox"].map(|suffix| settings.beside(suffix));
+        Self { keys: settings.qualified(), late, decision, action, part, inbox, outbox }
     }
 }
 

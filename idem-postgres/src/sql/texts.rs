@@ -1,15 +1,16 @@
 //! How each statement is built. Those that take the form differ on Citus only in a few words.
 
 use super::{
-    Form, Statement, batches, claims, copy, fast, inbox, keys, list, operators, outbox, parts, search,
+    Form, Statement, batches, claims, copy, fast, inbox, keys, list, log, operators, outbox, parts, search,
     session,
     text::{Parameters, Tables, Text},
     tombstones, write_sets,
 };
 
+#[expect(clippy::too_many_lines, reason = "one line for each statement")]
 pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters: Parameters) -> Text {
     use Statement as S;
-    let Tables { keys: table, late, decision, part, inbox, outbox } = tables;
+    let Tables { keys: table, late, decision, action, part, inbox, outbox } = tables;
     match statement {
         S::Claim => claims::claim(table).into(),
         S::Look => claims::look(table, form).into(),
@@ -46,7 +47,12 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
         S::EntombParts => tombstones::replace(table, Some(part)).into(),
         S::OfScope => tombstones::of_scope(table).into(),
         S::OldAnswers => tombstones::old_answers(table).into(),
-        S::SweepDecisions => tombstones::sweep_decisions(decision).into(),
+        S::SweepDecisions => log::sweep(decision, "token").into(),
+        S::SweepActions => log::sweep(action, "id").into(),
+        S::LogActions => log::add_actions(action).into(),
+        S::ListActions => log::list(action, "id", "id, action, subject").into(),
+        S::ListDecisions => log::list(decision, "operation", "decision").into(),
+        S::EraseActions => tombstones::erase_beside(table, action, "k.ended_at IS NULL").into(),
         S::EraseParts => tombstones::erase_beside(table, part, "k.recovery_point IS NOT NULL").into(),
         S::EraseDecisions => tombstones::erase_beside(table, decision, "k.ended_at IS NULL").into(),
         S::EmittedMessages => tombstones::emitted_messages(outbox).into(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_core::{
     KeyStore as _,
-    admin::{Admin as _, Decision},
+    admin::{Admin as _, Decision, LogEntry, LogFilter, LogTable},
     error::StoreErrorKind,
     store::ClaimOutcome,
 };
@@ -36,6 +36,27 @@ async fn without_citus_nothing_is_created() {
 
 #[tokio::test]
 #[ignore = "needs Citus"]
+async fn the_table_of_actions_is_distributed_by_its_migration() {
+    let rig = Rig::new(by()).await;
+    rig.sql("DROP TABLE idempotency_key_action").await;
+    rig.sql("DELETE FROM idempotency_key_migration WHERE version = 4").await;
+    rig.store.check().await.unwrap();
+    // It ends with `check`, which refuses a table that Citus does not know.
+    rig.store.migrate().await.unwrap();
+
+    let id = asks("a", "stopped").id;
+    let mut of_key = LogEntry::new("stopped", "", decided());
+    of_key.key = Some(id.clone());
+    let entries = [of_key, LogEntry::new("discarded", "1 dead letter", decided())];
+    assert_eq!(rig.store.log_actions(&entries).await.unwrap(), 2);
+    assert_eq!(rig.store.list_log(LogTable::Actions, &LogFilter::default()).await.unwrap().len(), 2);
+    assert_eq!(rig.store.list_log(LogTable::Decisions, &LogFilter::default()).await.unwrap(), []);
+    assert_eq!(rig.store.erase_scope(id.scope(), false).await.unwrap().decisions, 1);
+    assert_eq!(rig.store.sweep_decisions(Duration::ZERO, 10).await.unwrap(), 1);
+}
+
+#[tokio::test]
+#[ignore = "needs Citus"]
 async fn filled_tables_keep_every_row_and_a_running_store_goes_on() {
     let rig = Rig::empty().await;
     rig.store.migrate().await.unwrap();
@@ -47,6 +68,7 @@ async fn filled_tables_keep_every_row_and_a_running_store_goes_on() {
         let record = rig.store.find(&request.id).await.unwrap().unwrap();
         rig.store.resolve(&record, &Decision::Complete(answer()), &decided(), HOUR).await.unwrap();
     }
+    rig.store.log_actions(&[LogEntry::new("discarded", "1 dead letter", decided())]).await.unwrap();
     let open = take(&rig.store, &asks("a", "open")).await;
     let mut tx = rig.direct.begin().await.unwrap();
     rig.store.inbox().once(&mut tx, "c", "e").await.unwrap();
@@ -54,7 +76,7 @@ async fn filled_tables_keep_every_row_and_a_running_store_goes_on() {
     tx.commit().await.unwrap();
     let rows = async || {
         let mut all = Vec::new();
-        for suffix in ["", "_part", "_decision", "_inbox", "_outbox", "_migration"] {
+        for suffix in ["", "_part", "_decision", "_action", "_inbox", "_outbox", "_migration"] {
             let sql =
                 sqlx::AssertSqlSafe(format!("SELECT t::text FROM idempotency_key{suffix} t ORDER BY 1"));
             all.push(sqlx::query_scalar::<_, String>(sql).fetch_all(&rig.direct).await.unwrap());

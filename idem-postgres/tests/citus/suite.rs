@@ -140,7 +140,7 @@ impl Harness for Rig {
     }
 
     async fn emptied(self) -> Self {
-        let deletes = ["", "_part", "_decision", "_inbox", "_outbox"]
+        let deletes = ["", "_part", "_decision", "_action", "_inbox", "_outbox"]
             .map(|it| format!("DELETE FROM idempotency_key{it};"));
         self.sql(&(deletes.concat() + "DELETE FROM orders")).await;
         self

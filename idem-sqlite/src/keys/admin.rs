@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use idem_core::{
     KeyId, Scope,
     admin::{
-        Admin, Decided, Decision, Erased, LoggedDecision, Stuck,
+        Admin, Decided, Decision, Erased, LogEntry, LogFilter, LogTable, LoggedDecision, Stuck,
         copy::{Row, Table},
     },
     error::StoreError,
@@ -20,7 +20,7 @@ use tracing::error;
 
 use crate::{
     connection::{
-        clock::{self, micros, span},
+        clock::{self, span},
         error::named,
     },
     records::{
@@ -138,11 +138,8 @@ impl Admin for Unencrypted {
     }
 
     async fn sweep_decisions(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        const SWEEP: &str = "DELETE FROM idempotency_key_decision WHERE id IN (
-            SELECT id FROM idempotency_key_decision WHERE decided_at <= $1 LIMIT $2)";
         check_span("sweep_decisions", "age", older_than)?;
-        let sweep = |now| sqlx::query(SWEEP).bind(now - micros(older_than)).bind(limit);
-        named("sweep_decisions", self.database.execute(sweep)).await
+        named("sweep_decisions", self.sweep_log(older_than, limit.into())).await
     }
 
     /// Also rewrites the store's tables, each under the write lock, and empties SQLite's log, since both have
@@ -157,5 +154,13 @@ impl Admin for Unencrypted {
 
     async fn import_rows(&self, rows: &[Row]) -> Result<(), StoreError> {
         named("import_rows", self.import(rows)).await
+    }
+
+    async fn log_actions(&self, actions: &[LogEntry]) -> Result<u64, StoreError> {
+        named("log_actions", self.add_actions(actions)).await
+    }
+
+    async fn list_log(&self, table: LogTable, filter: &LogFilter) -> Result<Vec<LogEntry>, StoreError> {
+        named("list_log", self.log(table, filter)).await
     }
 }

@@ -68,6 +68,12 @@ const DECISIONS: [&str; 2] = [
      FROM idempotency_key_decision d WHERE scope = $1",
     "DELETE FROM idempotency_key_decision WHERE id IN (SELECT value FROM json_each($1)) AND scope = $2",
 ];
+const ACTIONS: [&str; 2] = [
+    "SELECT id, NOT EXISTS (SELECT 1 FROM idempotency_key k
+       WHERE k.scope = a.scope AND k.key = a.key AND k.operation = a.operation AND k.ended_at IS NULL)
+     FROM idempotency_key_action a WHERE scope = $1",
+    "DELETE FROM idempotency_key_action WHERE id IN (SELECT value FROM json_each($1)) AND scope = $2",
+];
 const MESSAGES: [&str; 2] = [
     "SELECT id, published_at IS NOT NULL FROM idempotency_key_outbox
      WHERE +operation IN (SELECT operation FROM idempotency_key WHERE scope = $1)",
@@ -113,6 +119,10 @@ impl SqliteStore {
             erased.leave_open(id);
         }
         (erased.decisions, _) = self.delete(DECISIONS, scope, dry_run).await?;
+        let has_actions = self.has_actions().await?;
+        if has_actions {
+            erased.decisions += self.delete(ACTIONS, scope, dry_run).await?.0;
+        }
         (erased.messages, erased.unpublished) = self.delete(MESSAGES, scope, dry_run).await?;
         if dry_run {
             return Ok(erased);
@@ -124,7 +134,7 @@ impl SqliteStore {
         }
         // The tables are rewritten even if nothing was found: an earlier call may have stopped here, or a
         // sweep may have left a copy of a row.
-        for table in TABLES {
+        for table in TABLES.into_iter().chain(has_actions.then_some(super::log::ACTIONS)) {
             database.rewrite(table).await?;
         }
         if !database.empty_log().await {

@@ -50,9 +50,14 @@ pub(crate) fn decision(row: &SqliteRow) -> Result<LoggedDecision, Failure> {
     Ok(LoggedDecision {
         operation: OperationId::from_bytes(array(row, "operation")?),
         decision: name.ok_or_else(|| Failure::column("decision"))?,
-        decided: valid("decided_by or reason", Decided::new(text("decided_by")?, text("reason")?))?,
+        decided: decided(row)?,
         at: time(row.try_get("decided_at")?),
     })
+}
+
+pub(crate) fn decided(row: &SqliteRow) -> Result<Decided, Failure> {
+    let text = |column: &str| row.try_get::<&str, _>(column);
+    valid("decided_by or reason", Decided::new(text("decided_by")?, text("reason")?))
 }
 
 /// Reads the decisions about a key, the oldest first.

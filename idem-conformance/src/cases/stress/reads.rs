@@ -79,8 +79,9 @@ pub(in crate::cases) async fn stress_of_reads_sees_only_whole_writes(bench: &Ben
         let verdicts = readers.join_all().await;
         let window = bench.window_since(opened).await;
         for verdict in verdicts {
-            let sights = verdict.unwrap_or_else(|why| panic!("{why}"));
-            sights.iter().for_each(|sight| judge(sight, &records, window));
+            for sight in &verdict.unwrap_or_else(|why| panic!("{why}")) {
+                judge(sight, &records, window);
+            }
         }
         assert!(find(bench, &bystander).await.is_some(), "a sweep beside writes has deleted an open record");
     }

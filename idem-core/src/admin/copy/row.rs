@@ -25,6 +25,8 @@ pub enum Table {
     Queues,
     /// [`Row::Message`] for every message, by id.
     Outbox,
+    /// The logged actions of operators. No store is asked to export them as rows.
+    Actions,
 }
 
 impl Table {
@@ -36,6 +38,7 @@ impl Table {
             Self::Inbox => "inbox markers",
             Self::Queues => "ordered messages",
             Self::Outbox => "messages",
+            Self::Actions => "logged actions",
         }
     }
 }

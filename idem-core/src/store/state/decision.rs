@@ -61,6 +61,11 @@ impl Decided {
     /// [`Self::MAX_REASON`] bytes.
     pub fn new(by: impl Into<String>, reason: impl Into<String>) -> Result<Self, Invalid> {
         let (by, reason) = (by.into(), reason.into());
+        for (name, text) in [("the name of the person", &by), ("the reason", &reason)] {
+            if text.is_empty() {
+                return Err(Invalid::new(name, "given"));
+            }
+        }
         let is_text = |text: &str, most| (1..=most).contains(&text.len()) && !text.contains('\0');
         if !is_text(&by, Self::MAX_BY) {
             return Err(Invalid::new("decided by", "1 to 255 bytes of text without NUL").seen(by.len()));
@@ -111,7 +116,7 @@ mod tests {
         let refused = |by: &str, reason: &str| Decided::new(by, reason).err().map(|error| error.to_string());
         assert_eq!(refused(&"a".repeat(255), &"é".repeat(512)), None);
         let by = "decided by must be 1 to 255 bytes of text without NUL; seen=";
-        assert_eq!(refused("", "why"), Some(format!("{by}0")));
+        assert_eq!(refused("anna", "").as_deref(), Some("the reason must be given"));
         assert_eq!(refused(&"a".repeat(256), "why"), Some(format!("{by}256")));
         let reason = "reason must be 1 to 1024 bytes of text without NUL; seen=";
         assert_eq!(refused("anna", &"é".repeat(513)), Some(format!("{reason}1026")));

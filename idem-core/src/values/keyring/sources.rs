@@ -91,11 +91,7 @@ impl FromStr for Keyring {
 
 fn decode(word: &str) -> Option<Zeroizing<[u8; 32]>> {
     let mut key = Zeroizing::new([0; 32]);
-    let mut digits = word.chars().map(|digit| u8::try_from(digit.to_digit(16)?).ok());
-    for byte in key.iter_mut() {
-        *byte = digits.next()?? << 4 | digits.next()??;
-    }
-    digits.next().is_none().then_some(key)
+    hex::decode_to_slice(word, &mut *key).ok().map(|()| key)
 }
 
 fn wrong(word: &str, number: usize) -> Invalid {

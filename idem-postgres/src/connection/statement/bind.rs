@@ -1,7 +1,5 @@
 //! The values of a statement, for sqlx or as text for any other driver.
 
-use std::fmt::Write as _;
-
 use sqlx::{Encode, Postgres, Type, postgres::PgArguments, query::Query};
 use uuid::Uuid;
 
@@ -54,12 +52,7 @@ displayed!(str, String, i16, i64, Uuid);
 
 impl ToText for [u8] {
     fn to_text(&self) -> Option<String> {
-        let mut text = String::with_capacity(2 + 2 * self.len());
-        text.push_str("\\x");
-        for byte in self {
-            let _infallible = write!(text, "{byte:02x}");
-        }
-        Some(text)
+        Some(format!("\\x{}", hex::encode(self)))
     }
 }
 

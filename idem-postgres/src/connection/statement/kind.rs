@@ -58,6 +58,8 @@ kinds! {
     Find               "find"                 Normal     false
     Stuck              "stuck"                Normal     false
     Decisions          "decisions"            Normal     false
+    LogActions         "log_actions"          Normal     false
+    ListLog            "list_log"             Normal     false
     Search             "search"               Normal     false
     KeyStatus          "key_status"           Normal     true
     CancelKey          "cancel_key"           Normal     true

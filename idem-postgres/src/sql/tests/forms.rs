@@ -62,6 +62,10 @@ fn complaints(text: &str) -> Vec<String> {
     complaints
 }
 
+fn is_about(statement: &str, log: &str) -> bool {
+    ["sweep_", "list_"].iter().any(|verb| statement.strip_prefix(verb) == Some(log))
+}
+
 #[tokio::test]
 async fn a_distributed_table_accepts_each_statement_about_one_key() {
     // With a schema, the store asks no server for it.
@@ -71,8 +75,8 @@ async fn a_distributed_table_accepts_each_statement_about_one_key() {
     for (name, text) in store.statements() {
         let complaints = complaints(&text);
         let excepted = EXCEPTED.iter().find(|(excepted, _)| name.starts_with(excepted));
-        // It reads no record.
-        let excepted = excepted.filter(|_| name != "sweep_decisions");
+        // They read no record.
+        let excepted = excepted.filter(|_| !["decisions", "actions"].iter().any(|log| is_about(name, log)));
         assert_eq!(complaints.is_empty(), excepted.is_none(), "{name}: {excepted:?} {complaints:#?}");
     }
 }

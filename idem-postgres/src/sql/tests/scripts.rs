@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection, Row as _};
 use super::texts::texts;
 use crate::{PostgresStore, Settings};
 
-const SCRIPTS: [&str; 11] = [
+const SCRIPTS: [&str; 12] = [
     "fast.sql",
     "groups.sql",
     "parts.sql",
@@ -19,6 +19,7 @@ const SCRIPTS: [&str; 11] = [
     "sessions.sql",
     "tombstones.sql",
     "copy.sql",
+    "log.sql",
     "durable.sql",
 ];
 

@@ -931,6 +931,16 @@ d AS (DELETE FROM "public"."idempotency_key_part" p USING u WHERE p.scope = u.sc
 SELECT count(*) AS replaced, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM u
 ;
 
+-- erase_actions
+WITH p AS MATERIALIZED (
+  SELECT b.key, b.operation, count(*) AS n FROM "public"."idempotency_key_action" b
+  WHERE b.scope = $1 AND NOT EXISTS (
+    SELECT FROM "public"."idempotency_key" k WHERE k.scope = b.scope AND k.key = b.key AND k.operation = b.operation AND k.ended_at IS NULL)
+  GROUP BY b.key, b.operation),
+d AS (DELETE FROM "public"."idempotency_key_action" b USING p WHERE $2::bool AND b.scope = $1 AND b.key = p.key AND b.operation = p.operation)
+SELECT coalesce(sum(n), 0)::bigint AS erased, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM p
+;
+
 -- erase_decisions
 WITH p AS MATERIALIZED (
   SELECT b.key, b.operation, count(*) AS n FROM "public"."idempotency_key_decision" b
@@ -1413,6 +1423,20 @@ SELECT scope, key, operation, decision, decided_by, reason,
 FROM "public"."idempotency_key_decision" d ORDER BY d.decided_at DESC, token DESC LIMIT 100
 ;
 
+-- list_actions
+SELECT scope, key, operation, id, action, subject, decided_by, reason, (extract(epoch FROM decided_at) * 1000000)::bigint AS decided_at FROM "public"."idempotency_key_action" l
+WHERE (l.decided_at, id) < ('epoch'::timestamptz + $1::bigint * interval '1 microsecond', $2::uuid)
+  AND ($3::text IS NULL OR decided_by = $3) AND ($4::uuid IS NULL OR operation = $4)
+ORDER BY l.decided_at DESC, id DESC LIMIT $5
+;
+
+-- list_decisions
+SELECT scope, key, operation, decision, decided_by, reason, (extract(epoch FROM decided_at) * 1000000)::bigint AS decided_at FROM "public"."idempotency_key_decision" l
+WHERE (l.decided_at, operation) < ('epoch'::timestamptz + $1::bigint * interval '1 microsecond', $2::uuid)
+  AND ($3::text IS NULL OR decided_by = $3) AND ($4::uuid IS NULL OR operation = $4)
+ORDER BY l.decided_at DESC, operation DESC LIMIT $5
+;
+
 -- list_in_progress
 SELECT 
   k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
@@ -1478,6 +1502,17 @@ ORDER BY k.created_at DESC, k.operation DESC LIMIT $9
 SELECT (extract(epoch FROM created_at) * 1000000)::bigint AS created_at FROM (
   SELECT created_at FROM "public"."idempotency_key" WHERE created_at >= 'epoch'::timestamptz + $1::bigint * interval '1 microsecond' AND created_at < 'epoch'::timestamptz + $2::bigint * interval '1 microsecond'
   ORDER BY created_at DESC OFFSET $3 LIMIT 1) k
+;
+
+-- log_actions
+WITH ins AS (
+  INSERT INTO "public"."idempotency_key_action" (scope, key, operation, id, action, subject, decided_by, reason, decided_at)
+  SELECT scope, key, operation, id, action, subject, by, reason, coalesce('epoch'::timestamptz + at * interval '1 microsecond', statement_timestamp())
+  FROM unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::text[], $6::text[], $7::text[], $8::text[], $9::bigint[])
+    AS r (scope, key, operation, id, action, subject, by, reason, at)
+  ON CONFLICT (scope, key, operation, id) DO NOTHING
+  RETURNING 1)
+SELECT count(*) AS added, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END FROM ins
 ;
 
 -- look
@@ -2133,6 +2168,17 @@ WITH p AS MATERIALIZED (
 d AS (
   DELETE FROM "public"."idempotency_key" k USING p WHERE k.scope = p.scope AND k.key = p.key
     AND k.status <> 'in_progress' AND k.expires_at <= clock_timestamp()
+  RETURNING 1)
+SELECT count(*) AS swept FROM d
+;
+
+-- sweep_actions
+WITH p AS MATERIALIZED (
+  SELECT scope, key, operation, id FROM "public"."idempotency_key_action"
+  WHERE decided_at <= statement_timestamp() - $1::bigint * interval '1 microsecond' LIMIT $2),
+d AS (
+  DELETE FROM "public"."idempotency_key_action" d USING p
+  WHERE d.scope = p.scope AND d.key = p.key AND d.operation = p.operation AND d.id = p.id
   RETURNING 1)
 SELECT count(*) AS swept FROM d
 ;

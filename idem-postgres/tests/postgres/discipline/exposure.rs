@@ -48,6 +48,17 @@ async fn new_tables_do_not_keep_the_default_grants_of_an_api() {
 }
 
 #[tokio::test]
+async fn the_table_of_a_later_migration_does_not_keep_them_either() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(format!("{ROLES}; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon, authenticated")).await;
+    rig.sql("DROP TABLE idempotency_key_action; DELETE FROM idempotency_key_migration WHERE version = 4")
+        .await;
+    rig.sql(rig.store.migration().await.unwrap()).await;
+    assert_eq!((exposed(&rig).await, rig.count("SELECT count(*) FROM idempotency_key_action").await), (0, 0));
+}
+
+#[tokio::test]
 async fn only_the_owner_can_start_on_exposed_tables_and_then_everybody() {
     let server = Postgres::builder().start().await;
     let rig = shop(&server).await;
@@ -77,7 +88,7 @@ async fn a_service_that_inherits_its_only_rights_from_such_a_role_keeps_them() {
     rig.sql(format!("{ROLES}; {EXPOSE}; GRANT authenticated TO service")).await;
     let refusal = rig.store.migrate().await.unwrap_err().to_string();
     assert!(refusal.contains("REVOKE ALL ON") && refusal.contains("service"), "{refusal}");
-    assert_eq!(exposed(&rig).await, 14);
+    assert_eq!(exposed(&rig).await, 16);
 
     rig.sql("GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO service").await;
     rig.store.migrate().await.unwrap();
@@ -90,18 +101,18 @@ async fn a_role_that_is_shut_out_in_another_way_is_left_alone() {
     let rig = shop(&server).await;
     rig.sql(format!("{ROLES}; {EXPOSE}; REVOKE ALL ON SCHEMA public FROM PUBLIC")).await;
     rig.store.migrate().await.unwrap();
-    assert_eq!(exposed(&rig).await, 14);
+    assert_eq!(exposed(&rig).await, 16);
 
     rig.sql("GRANT USAGE ON SCHEMA public TO anon, authenticated").await;
-    for suffix in ["", "_late", "_part", "_decision", "_inbox", "_outbox", "_migration"] {
+    for suffix in ["", "_late", "_part", "_decision", "_action", "_inbox", "_outbox", "_migration"] {
         rig.sql(format!("ALTER TABLE idempotency_key{suffix} ENABLE ROW LEVEL SECURITY")).await;
     }
     rig.store.migrate().await.unwrap();
-    assert_eq!(exposed(&rig).await, 14);
+    assert_eq!(exposed(&rig).await, 16);
 
     rig.sql("CREATE POLICY all_rows ON idempotency_key TO anon USING (true)").await;
     rig.store.migrate().await.unwrap();
-    assert_eq!(exposed(&rig).await, 13);
+    assert_eq!(exposed(&rig).await, 15);
 }
 
 #[tokio::test]

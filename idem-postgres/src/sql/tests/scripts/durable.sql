@@ -53,7 +53,7 @@ BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it (NULL, NULL, NULL
 --> on
 --> remote_apply
 
-PREPARE it (text, bool) AS erase_parts | erase_decisions;
+PREPARE it (text, bool) AS erase_parts | erase_decisions | erase_actions;
 BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it (NULL, NULL); SHOW synchronous_commit; ROLLBACK; --
 BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it (NULL, NULL); SHOW synchronous_commit; ROLLBACK;
 --> synchronous_commit
@@ -91,6 +91,13 @@ BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it (NULL, NULL, NULL
 PREPARE it (uuid[], bigint[], uuid[], text[], text[], text[], bytea[], bytea[], uuid[], int[], text[], bigint[], bigint[], bigint[], bigint[], bigint[]) AS import_messages;
 BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it (NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL); SHOW synchronous_commit; ROLLBACK; --
 BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it (NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL); SHOW synchronous_commit; ROLLBACK;
+--> synchronous_commit
+--> on
+--> remote_apply
+
+PREPARE it (text[], text[], uuid[], uuid[], text[], text[], text[], text[], bigint[]) AS log_actions;
+BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it (NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL); SHOW synchronous_commit; ROLLBACK; --
+BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it (NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL); SHOW synchronous_commit; ROLLBACK;
 --> synchronous_commit
 --> on
 --> remote_apply

@@ -1,5 +1,6 @@
 -- New files, so that no plan and no order of rows depends on the sections before.
-TRUNCATE idempotency_key, idempotency_key_part, idempotency_key_outbox, idempotency_key_inbox, idempotency_key_decision;
+TRUNCATE idempotency_key, idempotency_key_part, idempotency_key_outbox, idempotency_key_inbox, idempotency_key_decision,
+  idempotency_key_action;
 SET bytea_output = escape;
 -- A lock that a statement waits for is never released, so this only ends a wait in vain.
 SET lock_timeout = '100ms';

@@ -48,9 +48,15 @@ CREATE VIEW decisions AS TABLE idempotency_key_decision;
 ALTER TABLE decisions ALTER scope SET DEFAULT 's', ALTER operation SET DEFAULT id(1),
   ALTER decision SET DEFAULT 'not_done', ALTER decided_by SET DEFAULT 'a', ALTER reason SET DEFAULT 'b';
 
+CREATE VIEW actions AS TABLE idempotency_key_action;
+ALTER TABLE actions ALTER scope SET DEFAULT 's', ALTER key SET DEFAULT 'a', ALTER operation SET DEFAULT id(1),
+  ALTER action SET DEFAULT 'stopped', ALTER subject SET DEFAULT '', ALTER decided_by SET DEFAULT 'a',
+  ALTER reason SET DEFAULT 'b', ALTER decided_at SET DEFAULT now();
+
 -- Statistics would change the plans in the middle of a run.
 ALTER TABLE idempotency_key SET (autovacuum_enabled = false);
 ALTER TABLE idempotency_key_part SET (autovacuum_enabled = false);
 ALTER TABLE idempotency_key_outbox SET (autovacuum_enabled = false);
 ALTER TABLE idempotency_key_inbox SET (autovacuum_enabled = false);
 ALTER TABLE idempotency_key_decision SET (autovacuum_enabled = false);
+ALTER TABLE idempotency_key_action SET (autovacuum_enabled = false);

@@ -130,7 +130,7 @@ impl Admin for FaultyStore {
     }
 
     idem_core::__forward!(self, self.inner => resolve decisions drop_answers sweep_decisions erase_scope
-        export_rows);
+        export_rows log_actions list_log);
 }
 
 #[async_trait]
