@@ -6,10 +6,11 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{
     Args, Parser, Subcommand,
-    builder::{PossibleValuesParser, TypedValueParser},
+    builder::{PossibleValuesParser, StringValueParser, TypedValueParser},
 };
 use clap_complete::Shell;
-use idem_console::__command::{DueBefore, JobAction, JobQuery, JobState, Query};
+use idem_console::__command::{DueBefore, Encoding, JobAction, JobQuery, JobState, Query};
+use idem_core::{admin::Decided, error::Invalid};
 use idem_postgres::Distribution;
 
 /// Finds idempotency keys that wait for a decision, and decides about them
@@ -128,7 +129,11 @@ pub(crate) enum Command {
     /// of a subscription. A key that is stored as a digest, because it is too long or not ASCII, has no
     /// parts.
     ///
-    /// The text can also be lines of a log. Several lines are searched only for names, ids and keys.
+    /// The text can also be lines of a log. Several lines are searched only for names, ids and keys. In one line,
+    /// the first four values with a digit, as in `order=ORD-1`, are also looked for as references and accounts.
+    ///
+    /// With --json, the fields of an operation include `name`, `operation`, `version`, `state`, `route`, `status`
+    /// and `created_at`.
     Find {
         /// The text, or `-` to read log lines from standard input
         text: String,
@@ -139,6 +144,8 @@ pub(crate) enum Command {
     /// They refuse a result that has invisible characters inside, has quotes other than `"`, or is a single
     /// word that ends in punctuation, such as `ch_1,`. If you mean exactly that text, write it as a JSON
     /// string. Do the same for an effect's name that contains `=`: `--happened '"sku=7"'=ch_1`.
+    ///
+    /// With --json, the field `text` has what the command would print.
     Settle(Settle),
     /// Settle many operations in doubt from a CSV file, such as a provider's export
     ///
@@ -158,8 +165,8 @@ pub(crate) enum Command {
     /// and then exits with 5. It also does so if it could not read a record. Take the export first, and then
     /// query the booked ids, over a wider period. Audit charges and refunds separately.
     ///
-    /// The export is read as `idem reconcile` reads it, but as a stream. Each file may have 2 GiB, and its
-    /// encoding is told from the first 16 MiB. The export may have 10 million rows, and a list 20 million lines.
+    /// The export is read as `idem reconcile` reads it, but as a stream. Each file may have 2 GiB.
+    /// The export may have 10 million rows, and a list 20 million lines.
     /// Every record of the store is read, in pages. An audit's time grows with the store, and its memory with the
     /// ids in the files: about 800 MB for each million payments.
     ///
@@ -177,12 +184,14 @@ pub(crate) enum Command {
     /// The other fields include `warnings`, `notes`, at most 100 `unreadable_names`, and the counts `rows`,
     /// `paid`, `booked`, `booked_without_row`, `accepted`, `records` and `unreadable`.
     #[command(
-        override_usage = "idem audit <EXPORT> --id-column <NAME> --effect <NAME> --booked <FILE> [OPTIONS]"
+        override_usage = "idem audit <EXPORT> --id-column <NAME> --effect <NAME> --booked <FILE> --expect <FILE> [OPTIONS]"
     )]
     Audit(Audit),
     /// End an operation with the response that every retry gets
     ///
     /// The rest of its handler never runs.
+    ///
+    /// With --json, the field `text` has what the command would print.
     Answer(Answer),
     /// Keep the worker and the relay from running an operation, or all open ones of an account; nothing is undone
     ///
@@ -210,7 +219,7 @@ pub(crate) enum Command {
     /// Group the dead letters of the outbox, send them again, or discard them
     ///
     /// A group of dead jobs lists their names. A job whose operation is open is not a dead letter, even after
-    /// its last try, so `retry` leaves it alone. Neither action adds an entry to `idem log`.
+    /// its last try, so `retry` leaves it alone.
     ///
     /// With --json, the fields of a group include `topic`, `error`, `oldest_seconds`, `ids`, `names` and
     /// `job_name`. An action has `text`, `preview` and `warnings`.
@@ -221,8 +230,15 @@ pub(crate) enum Command {
         #[command(flatten)]
         which: Which,
     },
-    /// List the last decisions
-    Log,
+    /// List what people and the worker have decided, stopped, retried, cancelled or discarded, the newest first
+    ///
+    /// An action on dead letters has one entry for each topic and 500 messages, and names no operation. An action is
+    /// logged after it is done, so a crash between the two loses its entry.
+    ///
+    /// With --json, the fields of an entry include `at`, `by`, `decision`, `words`, `why`, `name`, `operation`,
+    /// `reference` and `cursor`. `decision` is `completed`, `not_done` or `resumed`, or for an action `stopped`,
+    /// `retried`, `cancelled` or `discarded`.
+    Log(Log),
     /// Serve the web console on this machine
     ///
     /// The command listens only on a loopback address, and prints a URL that contains an access token.
@@ -270,7 +286,7 @@ pub(crate) enum Command {
         /// Also drop answers, results and requests this long after their end, and keep their keys
         #[arg(long, value_name = "TIME")]
         keep_answers: Option<humantime::Duration>,
-        /// Also delete decisions that are older than this
+        /// Also delete the entries of the log that are older than this
         #[arg(long, value_name = "TIME")]
         keep_decisions: Option<humantime::Duration>,
     },
@@ -339,7 +355,7 @@ pub(crate) struct List {
     /// Only those of this account, as `idem show --reveal` prints it, or of the job with this name
     #[arg(long, allow_hyphen_values = true)]
     pub(crate) scope: Option<String>,
-    /// Only those that began at or after this time: a span such as 2h, or a date or a time in UTC
+    /// Only those that began at or after this time: a span such as 2h, or a date or a time, in UTC unless it has a zone
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
     /// Only those that began before this time
@@ -349,6 +365,25 @@ pub(crate) struct List {
     #[arg(long, default_value = "50", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) limit: u32,
     /// Go on where an earlier list with the same filters has stopped
+    #[arg(long)]
+    pub(crate) cursor: Option<String>,
+    /// Also print accounts and keys, in JSON as `account` and `key`
+    #[arg(long)]
+    pub(crate) reveal: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct Log {
+    /// Only the entries of the person with exactly this name
+    #[arg(long, value_name = "NAME")]
+    pub(crate) by: Option<String>,
+    /// Only those about this operation: its name in the logs, its id or the client's key. Once its record is gone, give its id
+    #[arg(long, allow_hyphen_values = true)]
+    pub(crate) operation: Option<String>,
+    /// The most entries
+    #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub(crate) limit: u32,
+    /// Go on after the entry with this cursor
     #[arg(long)]
     pub(crate) cursor: Option<String>,
 }
@@ -387,6 +422,8 @@ pub(crate) struct Jobs {
     /// Also print keys and inputs
     #[arg(long, conflicts_with = "action")]
     pub(crate) reveal: bool,
+    #[command(flatten)]
+    pub(crate) signature: Signature,
     #[command(flatten)]
     pub(crate) ask: Ask,
 }
@@ -432,6 +469,11 @@ pub(crate) struct Settle {
 pub(crate) struct Reconcile {
     /// The file, with a header and one row for each call
     pub(crate) file: PathBuf,
+    /// The encoding of the file, such as windows-1252, unless it has a byte order mark
+    ///
+    /// It matters only if a cell that is compared or stored has more than ASCII, and an error then asks for it.
+    #[arg(long, value_name = "NAME", default_value = "utf-8")]
+    pub(crate) encoding: Encoding,
     /// The column with provider keys or references; by default, the one that has provider keys
     #[arg(long, value_name = "NAME")]
     pub(crate) key_column: Option<String>,
@@ -459,7 +501,8 @@ pub(crate) struct Reconcile {
     /// The rows that are read are about this effect, and no other effect is decided
     ///
     /// Other effects may then share the reference of a row that has an id. An operation with several open
-    /// effects stays in doubt. For a batch, `payout *` means each name with that beginning.
+    /// effects stays in doubt. `payout *` means each name with that beginning. By reference, it decides only a batch
+    /// with several open calls.
     #[arg(long, value_name = "NAME")]
     pub(crate) effect: Option<String>,
     /// All rows are about --effect, so the file needs no --where
@@ -487,6 +530,11 @@ pub(crate) struct Reconcile {
 pub(crate) struct Audit {
     /// The provider's export, as CSV with a header
     pub(crate) export: Option<PathBuf>,
+    /// The encoding of the export, such as windows-1252, unless it has a byte order mark
+    ///
+    /// It matters only if a cell that is compared or stored has more than ASCII, and an error then asks for it.
+    #[arg(long, value_name = "NAME", default_value = "utf-8")]
+    pub(crate) encoding: Encoding,
     /// The column with the provider's ids
     #[arg(long, value_name = "NAME")]
     pub(crate) id_column: Option<String>,
@@ -633,6 +681,8 @@ pub(crate) struct Which {
     #[arg(long)]
     pub(crate) limit: Option<usize>,
     #[command(flatten)]
+    pub(crate) signature: Signature,
+    #[command(flatten)]
     pub(crate) ask: Ask,
 }
 
@@ -652,10 +702,32 @@ pub(crate) struct Decision {
     #[arg(long, value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) why: String,
     /// Your name, which is recorded with the reason
-    #[arg(long, env = "USER", value_name = "NAME")]
+    #[arg(long, env = "USER", value_name = "NAME", value_parser = person(), default_value = "", hide_default_value = true)]
     pub(crate) by: String,
     #[command(flatten)]
     pub(crate) ask: Ask,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Signature {
+    /// Your reason for an action, which is recorded
+    #[arg(long, value_name = "REASON", default_value = "no reason was given")]
+    why: String,
+    /// Your name, which is recorded with the reason
+    #[arg(long, env = "USER", value_name = "NAME", value_parser = person(), default_value = "", hide_default_value = true)]
+    by: String,
+}
+
+impl Signature {
+    pub(crate) fn decided(&self) -> Result<Decided, Invalid> {
+        Decided::new(self.by.trim(), self.why.trim())
+    }
+}
+
+/// Containers and cron jobs often lack the variable `USER`, or leave it empty.
+fn person() -> impl TypedValueParser<Value = String> {
+    let account = || whoami::username().unwrap_or_else(|_| "an unnamed account".to_owned());
+    StringValueParser::new().map(move |name| if name.is_empty() { account() } else { name })
 }
 
 fn job_action() -> impl TypedValueParser<Value = JobAction> {

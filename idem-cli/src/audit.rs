@@ -39,6 +39,7 @@ pub(crate) fn files(arguments: arguments::Audit, is_demo: bool) -> Result<Option
         return Err(Invalid::new("--expect", rule).into());
     }
     let flags = AuditFlags {
+        encoding: arguments.encoding,
         id_column,
         key_column: arguments.key_column,
         paid: named_values("--where", &arguments.filters)?,

@@ -10,7 +10,7 @@ use clap::{
     Parser as _,
     error::{ContextKind, ContextValue, ErrorKind},
 };
-use idem_console::__command::utf16;
+use encoding_rs::UTF_8;
 use idem_core::BoxError;
 
 use crate::{arguments::Arguments, refusal};
@@ -51,7 +51,7 @@ pub(crate) fn file(path: &Path, most: usize) -> Result<Vec<u8>, BoxError> {
         .map_err(|error| format!("{}: {error}", path.display()))?)
 }
 
-/// Reads a log from standard input. Bytes that are no text divide words.
+/// Reads a log from standard input. It is UTF-8 unless it has a byte order mark. Other bytes divide words.
 pub(crate) fn log() -> Result<String, BoxError> {
     let bytes = first(io::stdin(), 2 * LOG + 2)?;
     if [&b"\x1f\x8b"[..], b"PK\x03\x04", b"\x28\xb5\x2f\xfd"].iter().any(|magic| bytes.starts_with(magic)) {
@@ -60,21 +60,23 @@ pub(crate) fn log() -> Result<String, BoxError> {
     if bytes.len() > 2 * LOG + 2 {
         return Err(refusal(format!("give at most {LOG} bytes, such as the lines of one request")));
     }
-    Ok(match utf16(&bytes) {
-        Some(units) => String::from_utf16_lossy(&units),
-        None => String::from_utf8_lossy(&bytes).replace(char::REPLACEMENT_CHARACTER, " "),
-    })
+    Ok(UTF_8.decode(&bytes).0.replace(char::REPLACEMENT_CHARACTER, " "))
 }
 
-/// Reads the body of an answer from a file. JSON has to be UTF-8, and any other type keeps its bytes.
+/// Reads the body of an answer from a file. JSON becomes UTF-8, and any other type keeps its bytes.
 pub(crate) fn body(file: &str, content_type: &str) -> Result<Vec<u8>, BoxError> {
     let bytes = self::file(file.as_ref(), BODY)?;
     if bytes.len() > BODY {
         return Err(refusal(format!("{file} is too large: give a body of at most {BODY} bytes")));
     }
-    let Some(units) = utf16(&bytes).filter(|_| content_type.contains("json")) else { return Ok(bytes) };
-    let text =
-        String::from_utf16(&units).ok().filter(|it| bytes.len().is_multiple_of(2) && !it.contains('\0'));
-    let refused = || refusal(format!("{file} is neither UTF-8 nor whole UTF-16: save it as UTF-8"));
-    Ok(text.ok_or_else(refused)?.into_bytes())
+    if !content_type.contains("json") {
+        return Ok(bytes);
+    }
+    let (text, _, is_damaged) = UTF_8.decode(&bytes);
+    if is_damaged || text.contains('\0') {
+        return Err(refusal(format!(
+            "{file} is neither UTF-8 nor UTF-16 with a byte order mark: save it as UTF-8"
+        )));
+    }
+    Ok(text.as_bytes().to_vec())
 }

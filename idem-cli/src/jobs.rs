@@ -114,6 +114,10 @@ pub(crate) fn describe(lines: &[JobLine], idem: &str) -> Result<String, fmt::Err
         for (name, fact) in facts.into_iter().filter_map(|(name, fact)| Some((name, fact?))) {
             writeln!(text, "  {name:<13} {}", line(&fact))?;
         }
+        if it.is_in_doubt {
+            writeln!(text, "To settle it:     {idem} show {}", it.label())?;
+            continue;
+        }
         if matches!(it.state, JobState::Failing | JobState::Dead) {
             writeln!(text, "To try it again:  {idem} jobs retry {}", it.id)?;
         }
@@ -126,14 +130,14 @@ pub(crate) fn describe(lines: &[JobLine], idem: &str) -> Result<String, fmt::Err
 }
 
 async fn act(desk: &Desk, action: JobAction, mut plan: JobPlan, arguments: &Jobs, json: bool) -> Output {
-    let ask = &arguments.ask;
+    let (ask, decided) = (&arguments.ask, arguments.signature.decided()?);
     let mut text = format!("{}: {}.\n", desk.place().await?, plan.words());
     text += &one_per_line(&plan.preview, "");
     text += &one_per_line(&plan.warnings, ".");
     let changed = if ask.dry_run || plan.jobs.is_empty() {
         plan.jobs.iter().map(|it| it.id.clone()).collect()
     } else if confirm(&format!("{text}{}", line(&plan.question())), ask.yes)? {
-        plan.apply(desk).await
+        plan.apply(desk, &decided).await
     } else {
         return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
     };

@@ -14,18 +14,25 @@ use crate::{
     arguments::List,
     exit,
     look::{json_lines, none},
-    table::table,
+    table::{line, table},
 };
 
 pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
     let [state, route, since, until, cursor] =
         [list.state, list.route, list.since, list.until, list.cursor].map(Option::unwrap_or_default);
-    let mut query =
-        Query { state, route, scope: list.scope.map(Scope::new).transpose()?, since, until, cursor };
+    let mut query = Query {
+        state,
+        route,
+        scope: list.scope.map(Scope::new).transpose()?,
+        since,
+        until,
+        cursor,
+        reveal: list.reveal,
+    };
     query.check()?;
     let (mut lines, mut next) = desk.list(&query, list.limit as usize, Duration::MAX).await?;
     if lines.is_empty() && !query.route.is_empty() && !query.route.contains(" /") {
-        query.route.insert_str(0, Scope::JOB_PREFIX);
+        query.route = format!("{}{}", Scope::JOB_PREFIX, query.route.trim());
         (lines, next) = desk.list(&query, list.limit as usize, Duration::MAX).await?;
     }
     // The scope of a job is its name, after this prefix.
@@ -65,5 +72,11 @@ pub(crate) fn table_of(lines: &[Line]) -> String {
             none(reference.clone()),
         ]
     });
-    table(["NAME", "STARTED", "ROUTE", "STATE", "RESPONSE", "REFERENCE"], rows)
+    let table = table(["NAME", "STARTED", "ROUTE", "STATE", "RESPONSE", "REFERENCE"], rows);
+    let secrets = [None].into_iter().chain(lines.iter().map(|it| it.account.as_ref().zip(it.key.as_ref())));
+    let row = |(row, secrets): (&str, Option<(&String, &String)>)| match secrets {
+        Some((account, key)) => format!("{row}\n    account {}, key {}\n", line(account), line(key)),
+        None => format!("{row}\n"),
+    };
+    table.lines().zip(secrets).map(row).collect()
 }

@@ -1,15 +1,17 @@
-//! The commands that list doubts, jobs and decisions, and the helpers that all lists share.
+//! The commands that list doubts, jobs and the log, and the helpers that all lists share.
 
 use std::time::Duration;
 
-use idem_console::{__command::JobLine, Backlog, Condition, Desk, Listed, Waiting, utc};
+use idem_console::{
+    __command::{JobLine, LogQuery},
+    Backlog, Condition, Desk, Listed, Waiting,
+};
 use idem_core::Scope;
 use serde::Serialize;
-use serde_json::json;
 use tracing::warn;
 
 use crate::{
-    Output, exit,
+    Output, arguments, exit,
     table::{line, table},
 };
 
@@ -121,28 +123,26 @@ pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
     table.lines().zip(contents).map(row).collect()
 }
 
-pub(crate) async fn log(desk: &Desk, json: bool) -> Output {
-    let log = desk.log().await?;
+pub(crate) async fn log(desk: &Desk, arguments: arguments::Log, json: bool) -> Output {
+    let operation = match &arguments.operation {
+        Some(text) => Some(desk.operation_in_log(text).await?),
+        None => None,
+    };
+    let [by, cursor] = [arguments.by, arguments.cursor].map(Option::unwrap_or_default);
+    let is_filtered = operation.is_some() || !by.is_empty() || !cursor.is_empty();
+    let log = desk.log(&LogQuery { by, operation, cursor }, arguments.limit).await?;
+    log_warnings(&log.warnings);
     if json {
-        let entry = |(name, it): &(String, idem_core::admin::LoggedDecision)| {
-            json!({
-                "at": utc(&it.at), "name": name, "operation": it.operation.to_string(), "decision": it.decision,
-                "by": it.decided.by(), "why": it.decided.reason(),
-            })
-        };
-        return json_lines(&log.iter().map(entry).collect::<Vec<_>>());
+        return json_lines(&log.lines);
     }
-    if log.is_empty() {
-        return Ok(("No decisions.\n".to_owned(), exit::DONE));
+    let more = log.next.map(|cursor| format!("For older ones, add --cursor {cursor}\n")).unwrap_or_default();
+    if log.lines.is_empty() && more.is_empty() {
+        let text = if is_filtered { "No entry matches.\n" } else { "The log is empty.\n" };
+        return Ok((text.to_owned(), exit::DONE));
     }
-    let rows = log.into_iter().map(|(name, it)| {
-        [
-            utc(&it.at),
-            name,
-            it.decision.to_owned(),
-            it.decided.by().to_owned(),
-            it.decided.reason().to_owned(),
-        ]
-    });
-    Ok((table(["TIME", "NAME", "DECISION", "BY", "WHY"], rows), exit::DONE))
+    let rows = log
+        .lines
+        .into_iter()
+        .map(|it| [it.at, none(it.name), none(it.reference), it.by, it.words, it.reason]);
+    Ok((table(["TIME", "NAME", "REFERENCE", "BY", "WHAT", "WHY"], rows) + &more, exit::DONE))
 }

@@ -163,7 +163,7 @@ async fn run(arguments: Arguments) -> Output {
         Some(Command::Reconcile(arguments)) => reconcile::run(&deciding().await?, arguments, json).await,
         Some(Command::Stop(order)) => stops::run(&deciding().await?, &database, order, true, json).await,
         Some(Command::Retry(order)) => stops::run(&deciding().await?, &database, order, false, json).await,
-        Some(Command::Log) => look::log(&desk().await?, json).await,
+        Some(Command::Log(arguments)) => look::log(&desk().await?, arguments, json).await,
         Some(Command::Settle(arguments)) => {
             let (desk, case) = as_seen(arguments.seen.clone()).await?;
             decide::settle(&desk, &case, arguments).await

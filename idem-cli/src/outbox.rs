@@ -86,7 +86,7 @@ async fn act(
         Action::Retry => ("Send again", "will be sent again"),
         Action::Discard => ("Delete for good", "deleted"),
     };
-    let place = desk.place().await?;
+    let (place, decided) = (desk.place().await?, which.signature.decided()?);
     let question = format!(
         "{preview}{warning}{place}: {verb} {}?",
         counted(ids.len() as u64, "dead letter", "dead letters")
@@ -99,8 +99,8 @@ async fn act(
         return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
     }
     let changed = match action {
-        Action::Retry => desk.retry(ids).await?,
-        Action::Discard => desk.discard(ids).await?,
+        Action::Retry => desk.retry(ids, &decided).await?,
+        Action::Discard => desk.discard(ids, &decided).await?,
     };
     Ok((
         format!(

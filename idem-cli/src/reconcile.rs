@@ -47,7 +47,6 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
     {
         return Err(Invalid::new("each status", "given one meaning").into());
     }
-    let sheet = Sheet::read(&input::file(&arguments.file, Sheet::MAX)?)?;
     let reading = Reading {
         key,
         status,
@@ -59,6 +58,8 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
         any_shape,
         blocked,
     };
+    let sheet =
+        Sheet::read(&input::file(&arguments.file, Sheet::MAX)?, arguments.encoding, &reading.names())?;
     let mut progress = Progress::start();
     let compared = |records| progress.tell(format_args!("comparing with the newest records: {records}"));
     let mut plan = desk.reconcile(&sheet, &reading, compared).await?;

@@ -1,22 +1,22 @@
 //! Prints rows in columns.
 
+use std::io::Write as _;
+
 use idem_console::__command::escape_directions;
+use tabwriter::TabWriter;
 
 /// Each column is as wide as its longest cell.
+#[expect(clippy::expect_used, reason = "text is written into memory")]
 pub(crate) fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
-    // A line break would look like another row.
-    let rows =
-        rows.into_iter().map(|row| row.map(|cell| escape_directions(&cell.replace(char::is_control, " "))));
-    let rows: Vec<_> = [head.map(ToOwned::to_owned)].into_iter().chain(rows).collect();
-    let width = |column: usize| {
-        rows.iter().filter_map(|row| Some(row.get(column)?.chars().count())).max().unwrap_or(0)
-    };
-    let widths: Vec<_> = (0..N).map(width).collect();
-    let line = |row: &[String; N]| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
-    };
-    rows.iter().map(line).collect()
+    let rows = rows.into_iter().map(|row| row.map(|cell| escape_directions(&line(&cell))).join("\t"));
+    let mut table = TabWriter::new(Vec::new()).minwidth(0).padding(2);
+    for row in [head.join("\t")].into_iter().chain(rows) {
+        writeln!(table, "{row}").expect("written");
+    }
+    String::from_utf8_lossy(&table.into_inner().expect("written"))
+        .lines()
+        .flat_map(|row| [row.trim_end(), "\n"])
+        .collect()
 }
 
 /// A line break in recorded text could pass for a suggested command.

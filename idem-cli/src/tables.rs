@@ -44,7 +44,8 @@ pub(crate) async fn check(store: &PostgresStore, keys: Option<Keyring>) -> Outpu
 /// Adds the command's own word to an error that ends with a remedy of the library.
 pub(crate) fn with_remedy(error: &str) -> String {
     if let Some((_, rest)) = error.split_once("permission denied for table ")
-        && let Some(table) = rest.split(' ').next().filter(|table| table.ends_with("_decision"))
+        && let Some(table) =
+            rest.split(' ').next().filter(|table| table.ends_with("_decision") || table.ends_with("_action"))
         && ["erase_scope", "sweep_decisions"].iter().any(|call| error.starts_with(call))
     {
         return format!("{error}; this needs GRANT SELECT, DELETE ON {table} TO the role");

@@ -22,6 +22,7 @@ use idem_core::{
     admin::LoggedDecision,
     store::{OperationId, Record},
 };
+use tokio::time::Instant;
 
 use crate::{Case, ConsoleStore, Refused};
 
@@ -41,7 +42,11 @@ pub struct Desk {
     seen: Arc<Mutex<HashMap<OperationId, KeyId>>>,
     /// The counts of the quarters of an hour that are over, by their start.
     counted: Arc<Mutex<BTreeMap<SystemTime, u64>>>,
+    retries: Arc<Mutex<Option<PartialCount>>>,
 }
+
+/// When the requests in need of a retry were counted, their number, and the time that the search has reached.
+type PartialCount = (Instant, usize, String);
 
 impl Desk {
     /// Works with this store. A call to a provider ends at most [`Policy::PROVIDER_MAX_DELAY`] after the lease.
@@ -51,6 +56,7 @@ impl Desk {
             longest_call: Policy::PROVIDER_MAX_DELAY,
             seen: Arc::default(),
             counted: Arc::default(),
+            retries: Arc::default(),
         }
     }
 
@@ -87,6 +93,10 @@ impl Desk {
         self.counted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn retries(&self) -> MutexGuard<'_, Option<PartialCount>> {
+        self.retries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn remember(&self, places: impl Iterator<Item = (OperationId, KeyId)>) {
         let mut seen = self.seen();
         if seen.len() > SEEN {
@@ -95,21 +105,11 @@ impl Desk {
         seen.extend(places);
     }
 
-    /// Returns the decisions about this key, the oldest first.
-    ///
-    /// # Errors
-    /// `Store`.
+    /// Returns the decisions about this operation, the oldest first. Some may only note a stop or a retry.
     pub(crate) async fn decisions(&self, case: &Case) -> Result<Vec<LoggedDecision>, Refused> {
-        Ok(self.store.records().decisions(&case.record.id).await?)
-    }
-
-    /// Returns the last decisions about any key, with the names of their records, the newest first.
-    ///
-    /// # Errors
-    /// `Store`.
-    pub async fn log(&self) -> Result<Vec<(String, LoggedDecision)>, Refused> {
-        let latest = self.store.latest_decisions().await?;
-        self.remember(latest.iter().map(|(id, decision)| (decision.operation, id.clone())));
-        Ok(latest.into_iter().map(|(id, decision)| (id.name(), decision)).collect())
+        let mut decisions = self.store.records().decisions(&case.record.id).await?;
+        // The key may have had other operations.
+        decisions.retain(|it| it.operation == case.record.operation);
+        Ok(decisions)
     }
 }

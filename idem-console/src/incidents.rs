@@ -129,9 +129,9 @@ impl Incidents {
         self.long_runs.has_requests()
     }
 
-    /// Whether row-level security may keep rows from this role.
+    /// Whether this role certainly sees nothing of the keys or of the outbox.
     pub(crate) fn is_hidden(&self) -> bool {
-        self.hidden_rows.is_some()
+        matches!(self.hidden_rows, Some(HiddenRows::All(_)))
     }
 
     /// Returns sentences on what was not checked and, if there is no incident, on what was.
@@ -185,14 +185,18 @@ async fn failing_events(desk: &Desk) -> Option<Vec<StoredMessage>> {
 
 impl Desk {
     /// Returns the incident with this id and its first operations, unless it is over.
-    pub(crate) async fn incident(&self, id: &str) -> Result<Option<(Incident, Vec<Case>)>, Refused> {
+    pub(crate) async fn incident(
+        &self,
+        id: &str,
+        skipped: usize,
+    ) -> Result<Option<(Incident, Vec<Case>)>, Refused> {
         let (_, now) = self.store.place().await?;
         let mut groups = Groups::default();
         groups.add_operations(self, &self.store.records().stuck(STUCK).await?, now).await;
         let Some(incident) = groups.take(id) else { return Ok(None) };
         let is_member =
             |it: &Stuck| Trouble::of(it) == incident.state && incident.operations.contains(&it.operation);
-        let (cases, _) = self.waiting(is_member, READ).await?;
+        let (cases, _) = self.waiting_after(is_member, skipped, READ).await?;
         Ok(Some((incident, cases)))
     }
 }

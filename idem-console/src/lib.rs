@@ -58,7 +58,7 @@ pub mod __command {
         files::{
             audit::{Audit, AuditFile, AuditFiles, AuditFinding, AuditFlags, AuditSum},
             reconcile::{Meaning, Plan, Reading, merge_equal},
-            sheet::{Sheet, utf16},
+            sheet::{Encoding, Sheet},
         },
         incidents::IncidentSummary,
         jobs::{
@@ -66,6 +66,7 @@ pub mod __command {
             dead_letters::LetterGroup,
         },
         lists::{
+            log::{Log, LogLine, LogQuery},
             operations::{Line, Query},
             retries::Retries,
         },

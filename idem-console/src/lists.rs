@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod backlog;
+pub(crate) mod log;
 pub(crate) mod operations;
 pub(crate) mod retries;
 mod waiting;

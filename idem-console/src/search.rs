@@ -5,6 +5,7 @@ pub(crate) mod terms;
 
 use std::{
     cmp::Reverse,
+    collections::BTreeSet,
     time::{Duration, SystemTime},
 };
 
@@ -19,15 +20,15 @@ use uuid::Uuid;
 use crate::{
     Case, Desk, Refused,
     desk::{PATIENCE, STUCK, search_result::Found, store::optional},
-    search::terms::{Sought, whole},
-    text::{
-        escape::escape_directions,
-        sanitize::{bare, visible},
-    },
+    lists::operations::reference,
+    search::terms::{Sought, readings, values, whole},
+    text::{escape::escape_directions, sanitize::visible},
 };
 
 /// For how many records others of the same request are looked up.
 const TWINS: usize = 10;
+/// If a few words fit more references than this, those are not looked up as a whole.
+const REFERENCES: usize = 3;
 /// The most records that a search returns.
 const FOUND: usize = 100;
 /// How long a thorough search looks for a key among the references.
@@ -143,9 +144,8 @@ impl Desk {
         } else if !found.iter().any(|case| case.is_named_in(text)) {
             // The id of an order is often the key of its jobs, and the reference of its payments.
             let patience = if is_thorough { THOROUGH } else { PATIENCE };
-            if let Ok(Ok(mut others)) = timeout(patience, self.find_content(text)).await {
-                others.retain(|other| found.iter().all(|case| case.record.id != other.record.id));
-                found.extend(others);
+            if let Ok(Ok(others)) = timeout(patience, self.find_content(text)).await {
+                add_new(&mut found, others);
             } else {
                 let advice = if is_thorough { "" } else { ". `idem find` waits longer" };
                 warnings.push(format!("{CONTENT_FAILED}{advice}"));
@@ -274,14 +274,26 @@ impl Desk {
         Ok(Vec::new())
     }
 
-    /// Finds a provider key, a reference, or a text in a result or a response.
+    /// Finds a provider key, a reference, or a text in a result or a response. Without a match, it tries the values
+    /// in a line of a log.
     async fn find_content(&self, text: &str) -> Result<Vec<Case>, Refused> {
-        let whole = whole(text);
-        if bare(&whole).is_empty() || !Found::searches_content(text) {
+        if !Found::searches_content(text) {
             return Ok(Vec::new());
         }
-        let mut found = self.waiting_with(bare(&whole)).await?;
-        if let Some(key) = provider_key(bare(&whole)) {
+        let mut found = self.find_readings(&readings(text)).await?;
+        if found.is_empty() {
+            for value in values(text) {
+                add_new(&mut found, self.find_readings(&[value]).await?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Takes the readings of one text, the plainest last.
+    async fn find_readings(&self, readings: &[String]) -> Result<Vec<Case>, Refused> {
+        let Some(plain) = readings.last() else { return Ok(Vec::new()) };
+        let mut found = self.waiting_with(plain).await?;
+        if let Some(key) = provider_key(plain) {
             if found.is_empty() {
                 found = self.ended_with(key).await?;
             }
@@ -289,14 +301,26 @@ impl Desk {
                 return Ok(found);
             }
         }
-        let mut others = self.store.search(&Wanted::Content(&whole)).await?;
-        if others.is_empty() && bare(&whole) != whole {
-            others = self.store.search(&Wanted::Content(bare(&whole))).await?;
+        // An operation that has ended is found only by its whole reference, which one that waits may tell.
+        let references = found.iter().filter_map(reference).filter(|it| !readings.contains(it));
+        let references: BTreeSet<_> = references.filter(|it| has_words(it, plain)).collect();
+        for reference in references.iter().filter(|_| references.len() <= REFERENCES) {
+            add_new(&mut found, self.cases(self.store.search(&Wanted::Content(reference)).await?).await?);
         }
-        others.retain(|other| found.iter().all(|case| case.record.id != other.id));
-        found.extend(self.cases(others).await?);
+        for reading in readings {
+            let records = self.store.search(&Wanted::Content(reading)).await?;
+            if !records.is_empty() {
+                add_new(&mut found, self.cases(records).await?);
+                break;
+            }
+        }
         Ok(found)
     }
+}
+
+fn add_new(found: &mut Vec<Case>, mut others: Vec<Case>) {
+    others.retain(|other| found.iter().all(|case| case.record.id != other.record.id));
+    found.extend(others);
 }
 
 /// Reads 32 hex digits, or a UUID of the version that provider keys have.

@@ -7,3 +7,4 @@ pub(crate) mod format;
 pub(crate) mod provider_ids;
 pub(crate) mod sanitize;
 pub(crate) mod stored_error;
+pub(crate) mod time;

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use axum::{
     Router,
     extract::{DefaultBodyLimit, OriginalUri, Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     middleware::{self, Next},
     response::{IntoResponse as _, Response},
     routing::{get, post},
@@ -21,6 +21,7 @@ mod file;
 mod jobs;
 mod letters;
 mod log;
+mod once;
 mod operation;
 mod operations;
 mod overview;
@@ -59,6 +60,7 @@ pub struct Console {
     desk: Desk,
     person: Arc<Recognise>,
     mounted_at: Option<String>,
+    forms: Arc<once::Forms>,
 }
 
 /// Tells who sends a request. `None` may not use the console.
@@ -73,7 +75,7 @@ pub struct Person {
 }
 
 impl Person {
-    /// A person who may only look. The name goes into the log of decisions.
+    /// A person who may only look. The name goes into the log.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), decides: false, reveals: false }
     }
@@ -94,7 +96,7 @@ impl Person {
 impl Console {
     /// A console for the people that `person` recognises.
     pub fn new(desk: Desk, person: impl Fn(&Parts) -> Option<Person> + Send + Sync + 'static) -> Self {
-        Self { desk, person: Arc::new(person), mounted_at: None }
+        Self { desk, person: Arc::new(person), mounted_at: None, forms: Arc::default() }
     }
 
     /// Sets the path of the console as the browser sees it, such as `/shop/admin/idem`. Use it when a proxy removes a part of the path.
@@ -120,7 +122,7 @@ impl Console {
             .route("/find", post(search::find))
             .route("/operation/{id}", get(operation::operation).post(operation::submit))
             .route("/letters", get(letters::letters).post(letters::act))
-            .route("/decisions", get(log::decisions))
+            .route("/decisions", get(log::list).post(log::filter))
             .layer(middleware::from_fn_with_state(self, guard))
     }
 }
@@ -143,6 +145,8 @@ struct Frame {
     nonce: String,
     /// The path of the entry of the navigation that is marked.
     here: &'static str,
+    /// Whether the page answers a form. No browser keeps it then, so its links open in a new tab.
+    is_of_form: bool,
 }
 
 impl Frame {
@@ -152,14 +156,14 @@ impl Frame {
     }
 }
 
-/// Checks the person and the origin of a write, and adds the headers of every page.
+/// Checks the person and the origin of a write.
 async fn guard(
     State(console): State<Console>,
     OriginalUri(original): OriginalUri,
     request: Request,
     next: Next,
 ) -> Response {
-    let (mut parts, body) = request.into_parts();
+    let (parts, body) = request.into_parts();
     let Some(person) = (console.person)(&parts) else {
         return (StatusCode::FORBIDDEN, "You may not use this console.").into_response();
     };
@@ -168,6 +172,18 @@ async fn guard(
                    changed the header Host. Pass it on, in nginx with `proxy_set_header Host $http_host;`.";
         return (StatusCode::FORBIDDEN, why).into_response();
     }
+    let form = once::form_of(&parts.uri).filter(|_| !parts.method.is_safe() && person.decides);
+    let (sender, forms) = (form.map(|form| (person.name.clone(), form)), Arc::clone(&console.forms));
+    let response = respond(console, person, original, Request::from_parts(parts, body), next);
+    match sender {
+        Some(sender) => forms.once(sender, response).await,
+        None => response.await,
+    }
+}
+
+/// Gives the page its frame, and adds the headers of every page.
+async fn respond(console: Console, person: Person, original: Uri, request: Request, next: Next) -> Response {
+    let (mut parts, body) = request.into_parts();
     let inner = parts.uri.path().trim_end_matches('/');
     let base = original.path().trim_end_matches('/');
     let place = match timeout(PATIENCE, console.desk.place()).await {
@@ -177,7 +193,7 @@ async fn guard(
     };
     let here = match inner.split('/').nth(1) {
         Some("operations" | "operation" | "find") => "operations",
-        Some("jobs" | "job") => "jobs",
+        Some("jobs" | "job" | "letters" | "letter") => "jobs",
         Some("decisions") => "decisions",
         Some(_) | None => "",
     };
@@ -188,6 +204,7 @@ async fn guard(
         person,
         nonce: Uuid::new_v4().simple().to_string(),
         here,
+        is_of_form: !parts.method.is_safe() && inner.starts_with("/doubts"),
     };
     let policy = format!(
         "default-src 'none'; style-src 'nonce-{0}'; script-src 'nonce-{0}'; connect-src 'self'; img-src data:; \

@@ -35,7 +35,7 @@ async fn a_charge_that_happened_is_found_and_the_retry_gets_it() {
         assert_eq!(world.idem(&["find", text]).await.text.matches("completed").count(), 1, "{text}");
     }
     let log = world.idem(&["log"]).await.text;
-    assert!(log.contains("anna") && log.contains("found at the gateway (charge happened)"), "{log}");
+    assert!(log.contains("anna") && log.contains("charge happened  found at the gateway"), "{log}");
     let again = world.idem(&[&settle[..], &["--yes"]].concat()).await;
     assert!(again.code == 3 && again.error.contains("has changed since you saw it"), "{again:?}");
 }

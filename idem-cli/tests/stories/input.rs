@@ -43,8 +43,8 @@ async fn a_pasted_word_finds_what_the_clean_one_finds() {
         let (clean, marked) = (found(word.as_bytes()).await, format!("\u{feff}{word}\r\n"));
         assert!(!clean.is_empty(), "{word}");
         let texts = words.iter().chain(lines).map(|form| form.replace('@', word).into_bytes());
-        let wide = [u16::to_le_bytes, u16::to_be_bytes].map(|unit| [utf16(word, unit), utf16(&marked, unit)]);
-        for input in texts.chain(wide.concat()) {
+        let wide = [u16::to_le_bytes, u16::to_be_bytes].map(|unit| utf16(&marked, unit));
+        for input in texts.chain(wide) {
             assert_eq!(found(&input).await, clean, "{}", input.escape_ascii());
         }
     }
@@ -106,17 +106,17 @@ async fn a_saved_body_is_read_or_its_fault_is_named() {
     let (body, marked) = (r#"{"by":"Zoë"}"#, "\u{feff}{\"by\":\"Zoë\"}");
     let clean = demo(&arguments, body.as_bytes()).await;
     assert!(clean.1.contains(body), "{clean:?}");
-    for saved in [marked.into(), utf16(marked, u16::to_le_bytes), utf16(body, u16::to_be_bytes)] {
+    for saved in [marked.into(), utf16(marked, u16::to_le_bytes), utf16(marked, u16::to_be_bytes)] {
         assert_eq!(demo(&arguments, &saved).await, clean);
     }
     for (saved, cause) in [
-        (&b"{\"by\":\"Zo\xeb\"}"[..], "byte 10 is not UTF-8"),
+        (&b"{\"by\":\"Zo\xeb\"}"[..], "save it as UTF-8"),
         (b"{\"by\":\"Zoe\",\n}", "trailing comma at line 2"),
         ("{“by”:“Zoe”}".as_bytes(), "straight double quotes"),
         ("{\"by\":\u{a0}\"Zoe\"}".as_bytes(), "U+00A0"),
         (b"```json\n{}\n```", "backticks"),
         (b"// paid\n{}", "comments"),
-        (b"\xff\xfe1\x002", "whole UTF-16"),
+        (b"\xff\xfe1\x002", "save it as UTF-8"),
     ] {
         let (code, text) = demo(&arguments, saved).await;
         assert!(code == Some(3) && text.contains(cause) && !text.contains("Zo"), "{text}");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use idem_core::{
-    admin::Decided,
+    admin::{Decided, Notes},
     error::{Invalid, StoreErrorKind},
     store::OperationId,
 };
@@ -144,6 +144,16 @@ impl Proposal {
         let words = &self.ruling.words;
         let words = words.split_once(": ").map_or(&**words, |(_, rest)| rest);
         words.strip_suffix(&resumes(&self.case)).unwrap_or(words)
+    }
+
+    /// The references of the calls that are made again, or else of those that happened.
+    pub(crate) fn references(&self) -> Option<String> {
+        const NAMED: usize = 3;
+        let calls = if self.repeats() { &self.ruling.not_done } else { &self.ruling.happened };
+        let notes = Notes::of(&self.case.record);
+        let named: Vec<_> = calls.iter().filter_map(|call| notes.reference(call)).take(NAMED).collect();
+        let more = Some(calls.len() - named.len()).filter(|it| *it > 0).map(|it| format!(" and {it} more"));
+        (!named.is_empty()).then(|| named.join(" · ") + &more.unwrap_or_default())
     }
 
     pub(crate) fn line(&self) -> Line {

@@ -142,7 +142,7 @@ pub(crate) fn value(
         return if is_usual {
             Ok(RawValue::NULL.to_owned())
         } else {
-            Err(refused("is missing: the handler continues with it".to_owned()))
+            Err(refused("is missing: give it, since the handler needs it to continue".to_owned()))
         };
     }
     let json = RawValue::from_string(text.to_owned());

@@ -377,7 +377,7 @@ impl Desk {
     /// The last decision about this operation, if there is one and it can be read.
     async fn last_decision(&self, case: &Case) -> Option<LoggedDecision> {
         let decisions = self.decisions(case).await.unwrap_or_default();
-        decisions.into_iter().rfind(|decision| decision.operation == case.record.operation)
+        decisions.into_iter().rfind(|decision| !decision.decided.is_note())
     }
 }
 

@@ -19,7 +19,11 @@ mod sums;
 use idem_core::{BoxError, error::Invalid};
 use serde::Serialize;
 
-use crate::{Desk, Refused, files::sheet::is_named, text::escape::label};
+use crate::{
+    Desk, Refused,
+    files::sheet::{Encoding, is_named},
+    text::escape::label,
+};
 use books::Books;
 use columns::folded;
 use expected::Expected;
@@ -53,6 +57,8 @@ pub struct AuditFiles {
 #[derive(Default)]
 #[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct AuditFlags {
+    /// The encoding of the export. The lists are in UTF-8, unless they have a byte order mark.
+    pub encoding: Encoding,
     /// The column of the export with the provider's ids.
     pub id_column: String,
     /// The column with provider keys.

@@ -155,9 +155,11 @@ impl Desk {
         plan.warnings.extend(unread.map(ToOwned::to_owned));
         plan.has_matches |= !said.is_empty();
         comparison.refuse_reused(calls, &mut said, &mut warnings);
-        if !columns.has_known_kind(reading) {
-            let by_reference = said.values_mut().flatten().filter(|it| it.is_by_reference && it.says.is_ok());
-            by_reference.for_each(|it| it.says = Err(causes::unknown_kind()));
+        for (call, rows) in &mut said {
+            if !columns.has_known_kind(reading, calls.is_named_exactly(*call)) {
+                let by_reference = rows.iter_mut().filter(|it| it.is_by_reference && it.says.is_ok());
+                by_reference.for_each(|it| it.says = Err(causes::unknown_kind()));
+            }
         }
         for it in said.values().flatten() {
             if let Err(why) = &it.says {

@@ -5,19 +5,20 @@ mod table;
 mod text;
 mod widths;
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, io};
 
 use idem_core::BoxError;
 
 use crate::{Refused, refused::refused, text::sanitize::visible};
 pub(crate) use rows::Rows;
 pub(crate) use table::Table;
-pub use text::utf16;
+pub use text::Encoding;
+use text::Text;
 pub(crate) use widths::Widths;
 
 /// The header is among so many of the first rows.
 const HEAD: usize = 30;
-pub(crate) const UNDECODED: &str = "is neither UTF-8 nor Windows-1252; save the file as CSV in UTF-8";
+pub(crate) const UNDECODED: &str = "has another encoding; give the file again and name that, which for Excel is often Windows-1252 (--encoding windows-1252)";
 
 /// The rows of a file.
 #[expect(missing_debug_implementations, reason = "cells must not reach a log")]
@@ -40,6 +41,11 @@ impl Row {
         self.cells.get(column).map_or("", String::as_str)
     }
 
+    /// Counts the cells that have one of these names.
+    fn named(&self, names: &[&str]) -> usize {
+        self.cells.iter().filter(|it| names.iter().any(|name| is_named(it, name))).count()
+    }
+
     pub(crate) fn filled(&self) -> usize {
         self.cells.iter().filter(|cell| !cell.is_empty()).count()
     }
@@ -47,28 +53,27 @@ impl Row {
 
 impl Sheet {
     /// The largest file, in bytes.
-    pub const MAX: usize = text::SAMPLE;
+    pub const MAX: usize = 16 << 20;
 
     pub(crate) fn too_large() -> Refused {
         Refused::Decision("the file has more than 16 MiB: export only the time of the incident".to_owned())
     }
 
-    /// Finds the encoding and the separator, and reads the rows. A byte of another encoding spoils only its cell.
+    /// Reads the rows of a file whose header may have these `names`. A byte of another encoding spoils only its cell.
     ///
     /// # Errors
     /// `Decision` if the file is too large, is no text, or has a quote without an end.
-    pub fn read(bytes: &[u8]) -> Result<Self, Refused> {
+    pub fn read(bytes: &[u8], encoding: Encoding, names: &[&str]) -> Result<Self, Refused> {
         if bytes.len() > Self::MAX {
             return Err(Self::too_large());
         }
         // A slice cannot fail, so each error is a refusal.
         let refusal = |error: BoxError| Refused::Decision(error.to_string());
-        let rows = Rows::open(bytes).map_err(refusal)?;
-        Ok(Self {
-            text: rows.text().start().to_owned(),
-            encoding_doubt: rows.text().doubt(),
-            rows: rows.collect::<Result<_, _>>().map_err(refusal)?,
-        })
+        let text =
+            Text::open(bytes, encoding).and_then(io::read_to_string).map_err(|it| refusal(it.into()))?;
+        let mut rows = Rows::open(bytes, encoding, names).map_err(refusal)?;
+        let all = rows.by_ref().collect::<Result<_, _>>().map_err(refusal)?;
+        Ok(Self { text, rows: all, encoding_doubt: rows.text().doubt() })
     }
 
     /// Says that the file lacks a word, and whether its encoding may be the cause.
@@ -86,7 +91,7 @@ impl Sheet {
 fn split_at_header<'a>(rows: &'a [Row], names: &[&str]) -> Result<(&'a Row, &'a [Row]), Refused> {
     let head = || rows.iter().take(HEAD).enumerate();
     let most = head().map(|(_, row)| row.filled()).max().unwrap_or(0);
-    let known = |row: &Row| row.cells.iter().filter(|it| names.iter().any(|name| is_named(it, name))).count();
+    let known = |row: &Row| row.named(names);
     let full = head().filter(|(_, row)| row.filled() > 1 && 2 * row.filled() > most);
     let header =
         full.min_by_key(|(_, row)| Reverse((known(row), if known(row) > 0 { 0 } else { row.filled() })));
@@ -124,7 +129,7 @@ mod tests {
     use super::*;
 
     fn table(file: &[u8]) -> Result<String, String> {
-        let sheet = Sheet::read(file).map_err(|it| it.to_string())?;
+        let sheet = Sheet::read(file, Encoding::default(), &["key"]).map_err(|it| it.to_string())?;
         let (header, rows) = sheet.table(&["key"]).map_err(|it| it.to_string())?;
         let rows =
             [header].into_iter().chain(rows).map(|row| format!("{}:{}", row.number, row.cells.join("/")));
@@ -144,7 +149,10 @@ mod tests {
                 "3:Key/id 5:a\nb/007 6:c/d",
             ),
             (b"Report;;\nFrom;Monday;\nNr;Ref;Id\n1;a;b", "3:Nr/Ref/Id 4:1/a/b"),
-            (b"key,name\na,Zo\xeb cr\xe9\xe9e \xe0 \x80", "1:key/name 2:a/Zoë créée à €"),
+            (b"sep=;\nNr, old;Id\n1,2,3,4,5;a", "1:Nr, old/Id 2:1,2,3,4,5/a"),
+            (b"May, 2027\nAt 4.1., 9:30\n\nkey;Sum\na;1,50\nb;2,50", "4:key/Sum 5:a/1,50 6:b/2,50"),
+            (b"May, 2027\nAt 4.1., 9:30\nNr;Id;Sum\n1;a;1,50\n2;b;2,50", "3:Nr/Id/Sum 4:1/a/1,50 5:2/b/2,50"),
+            (b"\"key\", \"id\"\n\"a\", \"b \"\"c\"\"\"", "1:key/id 2:a/b \"c\""),
             (b"key,name\nZo\xc3\xab,Zo\xc3", "1:key/name 2:Zoë/Zo\u{fffd}"),
             (b"key,name\na,\xed\xe5\xf2", "1:key/name 2:a/\u{fffd}\u{fffd}\u{fffd}"),
         ] {
@@ -158,6 +166,7 @@ mod tests {
             (&b""[..], "needs a header"),
             (b"a\nb\n", "two columns"),
             (b"PK\x03\x04\x14\x00\x00\x00", "save the workbook as CSV"),
+            (b"\"key\", \"id\"\n\"a\", \"b, c\"\n", "row 2 has a blank before a quoted cell"),
             (b"key,id\na,b\nc,\"d\ne,f\n", "row 3 opens a quote"),
             (&vec![b'a'; Sheet::MAX + 1], "16 MiB"),
         ] {
@@ -177,7 +186,7 @@ mod tests {
             &wide,
         ];
         idem_test_helpers::fuzz::run("sheets", &valid, |file| {
-            let Ok(sheet) = Sheet::read(file) else { return false };
+            let Ok(sheet) = Sheet::read(file, Encoding::default(), &["key"]) else { return false };
             assert!(sheet.rows.is_sorted_by(|one, next| one.number < next.number));
             sheet.table(&["key"]).is_ok()
         });

@@ -178,7 +178,8 @@ impl Groups {
     }
 
     pub(super) fn take(self, id: &str) -> Option<Incident> {
-        self.incidents.into_values().find_map(|mut all| all.remove(id))
+        let merged = self.largest().into_iter().flat_map(|(_, all)| all).filter(Incident::is_rest);
+        self.incidents.into_values().flat_map(BTreeMap::into_values).chain(merged).find(|it| it.id == id)
     }
 
     /// Returns the states that have incidents, the most urgent first, each with its largest incident first.

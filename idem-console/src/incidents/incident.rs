@@ -189,6 +189,7 @@ impl Incident {
         let mut rest = Self::new(oldest.state, None, Reason::Others(others.len()), oldest.since);
         for other in others {
             rest.count += other.count;
+            rest.operations.extend(&other.operations);
             rest.tally.add(other.tally.clone());
         }
         Some(rest)

@@ -1,11 +1,15 @@
-//! Retries, cancels or discards queued jobs. None of this is written to the table of decisions.
+//! Retries, cancels or discards queued jobs.
 
 use std::{
     collections::BTreeSet,
     time::{Duration, SystemTime},
 };
 
-use idem_core::{KeyId, KeyStatus, admin::copy::StoredMessage, outbox::MessageId};
+use idem_core::{
+    KeyId, KeyStatus,
+    admin::{Decided, LogEntry, copy::StoredMessage},
+    outbox::MessageId,
+};
 
 use super::{JobCounts, JobLine, JobQuery, JobState, preview::preview, scan::MOST};
 use crate::{
@@ -28,6 +32,17 @@ pub enum JobAction {
     Cancel,
     /// Deletes the message of a job that is dead or cannot be read.
     Discard,
+}
+
+impl JobAction {
+    /// Its name in the log and in addresses.
+    pub(crate) const fn participle(self) -> &'static str {
+        match self {
+            Self::Retry => "retried",
+            Self::Cancel => "cancelled",
+            Self::Discard => "discarded",
+        }
+    }
 }
 
 /// An action that has passed its checks, and is not written yet.
@@ -166,23 +181,25 @@ impl JobPlan {
         match self.action {
             JobAction::Retry => format!("A relay tries the job again, and counts its tries anew{}", expiry_warning(dead_for)),
             JobAction::Cancel => "The key is cancelled until 30 days after the job's time, and the message is deleted. \
-                This cannot be undone: the job runs again only under a new key, and it queues no successor. \
-                The log of decisions gets no entry"
+                This cannot be undone: the job runs again only under a new key, and it queues no successor"
                 .to_owned(),
             JobAction::Discard => "The message is deleted, and no relay runs it. Its key is not cancelled, so the worker \
                 still finishes an open operation. If you only lack the keyring, a relay can read the job: use the \
-                keyring, and cancel it. The log of decisions gets no entry"
+                keyring, and cancel it"
                 .to_owned(),
         }
     }
 
     /// Writes the action, and returns the ids of the messages that it has changed. It adds a problem for each of the
     /// others, and tries no more after a failure of the store.
-    pub async fn apply(&mut self, desk: &Desk) -> Vec<String> {
+    pub async fn apply(&mut self, desk: &Desk, decided: &Decided) -> Vec<String> {
         let mut changed = Vec::new();
         for (done, line) in self.jobs.iter().enumerate() {
             match self.change(desk, line).await {
-                Ok(()) => changed.push(line.id.clone()),
+                Ok(()) => {
+                    self.log(desk, line, decided).await;
+                    changed.push(line.id.clone());
+                }
                 Err(Refused::Decision(why)) => self.problems.push(format!("{} {why}", line.label())),
                 Err(error) => {
                     let left = self.jobs.len() - done;
@@ -192,6 +209,18 @@ impl JobPlan {
             }
         }
         changed
+    }
+
+    async fn log(&self, desk: &Desk, line: &JobLine, decided: &Decided) {
+        let store = desk.store.records();
+        let subject = format!("the job {} (message {})", line.job, line.id);
+        let mut entry = LogEntry::new(self.action.participle(), subject, decided.clone());
+        if let Some(id) = &line.record {
+            // A cancellation has just written the record.
+            entry.operation = store.find(id).await.ok().flatten().map(|record| record.operation);
+            entry.key = Some(id.clone());
+        }
+        entry.write(store).await;
     }
 
     async fn change(&self, desk: &Desk, line: &JobLine) -> Result<(), Refused> {
@@ -220,6 +249,14 @@ impl JobPlan {
 async fn obstacle(desk: &Desk, action: JobAction, line: &JobLine) -> Result<Option<String>, Refused> {
     Ok(match (action, &line.record, line.state) {
         (_, _, JobState::Done) => Some("is done".to_owned()),
+        (
+            JobAction::Retry | JobAction::Cancel,
+            Some(id),
+            JobState::Scheduled | JobState::Waiting | JobState::Failing,
+        ) if line.is_in_doubt => Some(format!(
+            "is in doubt, so nothing was changed. Look its call up at the provider, and settle it as `idem show {}` says",
+            id.name()
+        )),
         (JobAction::Retry, _, JobState::Failing | JobState::Dead)
         | (JobAction::Discard, None, _)
         | (JobAction::Discard, _, JobState::Dead) => None,

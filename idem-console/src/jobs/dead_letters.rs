@@ -2,32 +2,35 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     time::Duration,
 };
 
 use idem_core::{
     Policy,
+    admin::{Decided, LogEntry},
     outbox::{DeadLetter, MessageId},
     store::__private::is_unsupported,
 };
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::JobAction;
 use crate::{
     Desk, Refused,
     desk::{job_names::JobNames, search_result::Found},
     rough,
     text::{
         error_pattern::Pattern,
+        format::counted,
         stored_error::{Cause, ErrorFilter, job_of_topic},
     },
 };
 
 /// How many dead letters are grouped at most.
 pub(crate) const LETTERS: u32 = 10_000;
-/// How many messages one statement releases, so that the relay can work meanwhile.
-const RELEASED: usize = 500;
+/// How many messages one statement changes, so that the relay can work meanwhile.
+const CHANGED: usize = 500;
 
 /// Dead letters with the same topic and error. Digits in errors are `#`. The error of a job is without its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -192,25 +195,62 @@ impl Desk {
             .collect())
     }
 
-    /// Publishes dead letters again, and returns how many. Another person may have sent some of them meanwhile.
+    /// Publishes dead letters again, logs that, and returns how many. Another person may have sent some of them
+    /// meanwhile.
     ///
     /// It skips and logs a job that has been dead for more than 30 days and whose key has no record, since that
     /// may pay again. `idem jobs retry` and the job's page in the console retry such a job by its id.
     ///
     /// # Errors
     /// `Decision` if an id is no UUID. `Store`.
-    pub async fn retry(&self, ids: &[String]) -> Result<u64, Refused> {
+    pub async fn retry(&self, ids: &[String], decided: &Decided) -> Result<u64, Refused> {
         let mut ids = message_ids(ids)?;
         let forgotten = self.forgotten(&ids).await?;
         for id in &forgotten {
             tracing::warn!(message_id = %id, "a job {SKIPPED}");
         }
         ids.retain(|id| !forgotten.contains(id));
-        let mut released = 0;
-        for ids in ids.chunks(RELEASED) {
-            released += self.store.retry_dead_letters(ids).await?;
+        self.change_letters(JobAction::Retry, &ids, decided).await
+    }
+
+    /// Writes an entry to the log for each topic, since a store only tells how many letters it has changed.
+    async fn change_letters(
+        &self,
+        action: JobAction,
+        ids: &[MessageId],
+        decided: &Decided,
+    ) -> Result<u64, Refused> {
+        let letters = self.store.dead_letters(LETTERS).await?;
+        let topics: HashMap<_, _> = letters.iter().map(|it| (it.id, &*it.topic)).collect();
+        let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+        for id in ids {
+            by_topic.entry(topics.get(id).copied()).or_default().push(*id);
         }
-        Ok(released)
+        let mut all = 0;
+        for (topic, ids) in &by_topic {
+            for ids in ids.chunks(CHANGED) {
+                let changed = match action {
+                    JobAction::Retry => self.store.retry_dead_letters(ids).await?,
+                    JobAction::Cancel | JobAction::Discard => self.store.discard_dead_letters(ids).await?,
+                };
+                if changed > 0 {
+                    let subject = letters_in_words(changed, *topic, ids);
+                    LogEntry::new(action.participle(), subject, decided.clone())
+                        .write(self.store.records())
+                        .await;
+                }
+                if changed == ids.len() as u64 {
+                    tracing::info!(
+                        by = decided.by(),
+                        action = action.participle(),
+                        ?ids,
+                        "a person has changed dead letters"
+                    );
+                }
+                all += changed;
+            }
+        }
+        Ok(all)
     }
 
     /// Returns the old jobs among these dead letters, except those whose key is seen to have a record.
@@ -234,12 +274,22 @@ impl Desk {
         Ok(old)
     }
 
-    /// Deletes dead letters, and returns how many.
+    /// Deletes dead letters, logs that, and returns how many.
     ///
     /// # Errors
     /// `Decision` if an id is no UUID. `Store`.
-    pub async fn discard(&self, ids: &[String]) -> Result<u64, Refused> {
-        Ok(self.store.discard_dead_letters(&message_ids(ids)?).await?)
+    pub async fn discard(&self, ids: &[String], decided: &Decided) -> Result<u64, Refused> {
+        self.change_letters(JobAction::Discard, &message_ids(ids)?, decided).await
+    }
+}
+
+/// Says what has changed among these messages.
+fn letters_in_words(changed: u64, topic: Option<&str>, ids: &[MessageId]) -> String {
+    let count = counted(usize::try_from(changed).unwrap_or(usize::MAX), "dead letter", "dead letters");
+    let topic = topic.map(|topic| format!(" of {topic}")).unwrap_or_default();
+    match ids {
+        [only] => format!("{count}{topic} (message {only})"),
+        _ => format!("{count}{topic}"),
     }
 }
 

@@ -44,7 +44,9 @@ pub struct JobLine {
     /// Whether its key has a result or is cancelled, so that a further try does nothing.
     pub has_ended: bool,
     pub is_cancelled: bool,
-    /// The state for people, which is `cancelled` if the key is.
+    /// Whether a call of it may have happened, so that no try does anything before a finding.
+    pub is_in_doubt: bool,
+    /// The state for people, which is `cancelled` or `in doubt` if the key is.
     #[serde(skip)]
     pub words: &'static str,
     /// Why its content cannot be read.
@@ -90,6 +92,7 @@ impl JobLine {
             operation: None,
             has_ended: false,
             is_cancelled: false,
+            is_in_doubt: false,
             is_settled: false,
             has_record: false,
             words: state.name(),
@@ -109,6 +112,9 @@ impl JobLine {
             Some(why) => Some(format!("It cannot be read: {why}")),
             None if self.has_ended && self.state != JobState::Done => {
                 Some("The job has ended or is cancelled, so a further try does nothing".to_owned())
+            }
+            None if self.is_in_doubt => {
+                Some("A call may have happened, so no try does anything until it is settled".to_owned())
             }
             None if self.is_settled && self.state == JobState::Failing => {
                 Some("Its call is settled, so the job goes on at its next try".to_owned())
@@ -156,8 +162,9 @@ impl Desk {
             line.is_settled = case.state_name() == ABANDONED
                 && case.open().is_empty()
                 && !Notes::of(&case.record).findings().is_empty();
-            if case.is_cancelled() {
-                line.is_cancelled = true;
+            (line.is_cancelled, line.is_in_doubt) =
+                (case.is_cancelled(), case.condition() == Condition::InDoubt);
+            if line.is_cancelled || line.is_in_doubt {
                 line.words = case.state_name();
             }
         }

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::{
     Case, Condition, Desk, Refused, Summary,
     desk::states::ABANDONED,
-    text::{escape::route_words, format::clipped, stored_error::for_people},
+    text::{escape::route_words, format::clipped, stored_error::for_people, time::Time},
 };
 
 /// The most characters of a cause in a list.
@@ -34,6 +34,7 @@ pub struct Query {
     pub since: String,
     pub until: String,
     pub cursor: String,
+    pub reveal: bool,
 }
 
 /// An operation in a list.
@@ -47,6 +48,11 @@ pub struct Line {
     /// In an operation that has ended, only an effect with a result counts here.
     #[serde(rename = "reference")]
     reference_in_json: Option<String>,
+    /// Only if they were asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     #[serde(skip)]
     pub reference: Option<String>,
     /// Says that a call may have happened although the operation has a response.
@@ -69,8 +75,9 @@ pub struct Line {
 
 impl Query {
     /// The name of each state in a query, and its words.
-    pub const STATES: [(&str, &str); 7] = [
+    pub const STATES: [(&str, &str); 8] = [
         ("in_doubt", "in doubt"),
+        ("stopped", "stopped"),
         ("blocked", "blocked"),
         ("abandoned", ABANDONED),
         ("running", "running"),
@@ -99,14 +106,17 @@ impl Query {
             (_, None) => {
                 return Err(Invalid::new(
                     "state",
-                    "in_doubt, blocked, abandoned, running, completed, free or needs_retry",
+                    "in_doubt, stopped, blocked, abandoned, running, completed, free or needs_retry",
                 ));
             }
         };
         if self.route.contains('\0') {
             return Err(Invalid::new("route", "text without NUL"));
         }
-        filter.route = Some(self.route.clone()).filter(|route| !route.is_empty());
+        // A list shows the route of a job in these words.
+        let route = self.route.trim();
+        let of_job = route.strip_prefix("job ").map(|job| format!("{}{}", Scope::JOB_PREFIX, job.trim()));
+        filter.route = of_job.or_else(|| Some(route.to_owned()).filter(|route| !route.is_empty()));
         filter.scope.clone_from(&self.scope);
         let (first, last) = (filter.since, filter.before.0);
         filter.since = time("since", &self.since, now)?.map_or(first, |since| since.clamp(first, last));
@@ -121,28 +131,27 @@ impl Query {
     }
 }
 
-/// Reads a span before now, or a date or a time in UTC.
+/// Reads a span before now, or a date or a time.
 fn time(field: &'static str, text: &str, now: SystemTime) -> Result<Option<SystemTime>, Invalid> {
     let text = text.trim();
     if text.is_empty() {
         return Ok(None);
     }
     let ago = |span| now.checked_sub(span).unwrap_or(SystemTime::UNIX_EPOCH).max(SystemTime::UNIX_EPOCH);
-    let filled = ["", ":00", " 00:00:00"].map(|rest| format!("{text}{rest}"));
-    // The parser would pass over the offset of another zone.
-    let is_utc = !text.get(10..).is_some_and(|rest| rest.contains(['+', '-']));
-    let at = filled.iter().find_map(|text| humantime::parse_rfc3339_weak(text).ok().filter(|_| is_utc));
-    let at = at.or_else(|| humantime::parse_duration(text).ok().map(ago));
-    at.map(Some).ok_or(Invalid::new(field, "a span such as 2h, or a time in UTC such as 2026-12-24 14:30"))
+    match Time::read(text) {
+        Some(Time::Zoned(time) | Time::Plain(time)) => Ok(Some(time)),
+        Some(Time::Span(span)) => Ok(Some(ago(span))),
+        None => Err(Invalid::new(field, "a span such as 2h, or a time in UTC such as 2026-12-24 14:30")),
+    }
 }
 
-fn cursor(text: &str) -> Option<(SystemTime, OperationId)> {
+pub(super) fn cursor(text: &str) -> Option<(SystemTime, OperationId)> {
     let (nanos, operation) = text.split_once('-')?;
     let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_nanos(nanos.parse().ok()?))?;
     Some((time, OperationId::from_bytes(Uuid::try_parse(operation).ok()?.into_bytes())))
 }
 
-fn cursor_text((time, operation): (SystemTime, OperationId)) -> String {
+pub(super) fn cursor_text((time, operation): (SystemTime, OperationId)) -> String {
     let nanos = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
     format!("{nanos}-{}", Uuid::from_bytes(operation.to_bytes()).simple())
 }
@@ -181,6 +190,8 @@ impl Line {
             blocked: case.is_blocked(),
             reference: of_unsettled_call.or_else(|| reference.clone()).or_else(|| of_next_call(&case.record)),
             reference_in_json: reference,
+            account: None,
+            key: None,
             unsettled: case.unsettled_note(),
             twin: None,
             request: (!case.record.is_tombstone())
@@ -255,15 +266,7 @@ impl Desk {
                 page => page?,
             };
             for case in self.cases_at(now, page.records) {
-                // A stopped operation counts as blocked.
-                let state = match case.condition() {
-                    Condition::Abandoned if case.is_blocked() => "blocked",
-                    Condition::Abandoned => ABANDONED,
-                    Condition::InDoubt | Condition::Running | Condition::Completed | Condition::Free => {
-                        case.state_name()
-                    }
-                };
-                if words.is_some_and(|words| words != state) {
+                if words.is_some_and(|words| words != case.state_name()) {
                     continue;
                 }
                 if lines.len() == limit {
@@ -271,7 +274,10 @@ impl Desk {
                 }
                 let Record { created_at, operation, .. } = case.record;
                 last = (created_at, operation);
-                lines.push(Line::of(&case));
+                let id = query.reveal.then_some(&case.record.id);
+                let (account, key) =
+                    id.map(|id| (id.scope().as_str().to_owned(), id.key().as_str().to_owned())).unzip();
+                lines.push(Line { account, key, ..Line::of(&case) });
             }
             match page.next {
                 Some(next) if began.elapsed() < patience && lines.len() < limit => filter.before = next,
@@ -297,7 +303,7 @@ mod tests {
     use crate::utc;
 
     #[test]
-    fn a_time_is_a_span_before_now_or_in_utc() {
+    fn a_time_is_a_span_before_now_or_in_utc_unless_it_has_a_zone() {
         let now = humantime::parse_rfc3339("2026-12-24T14:30:00Z").expect("a time");
         let read = |text| time("since", text, now).map(|it| utc(&it.expect("not empty"))).ok();
         for (text, expected) in [
@@ -306,7 +312,8 @@ mod tests {
             (" 2026-12-24 09:15 ", Some("2026-12-24T09:15:00Z")),
             ("2026-12-24T09:15:07Z", Some("2026-12-24T09:15:07Z")),
             ("9999y", Some("1970-01-01T00:00:00Z")),
-            ("2026-12-24T09:15:07+01:00", None),
+            ("2026-12-24T09:15:07+01:00", Some("2026-12-24T08:15:07Z")),
+            ("2027-01-01 09:30:00+00", Some("2027-01-01T09:30:00Z")),
             ("24.12.2026", None),
             ("2026-13-01", None),
         ] {

@@ -2,6 +2,8 @@
 
 use std::{fmt, time::Duration};
 
+use tokio::time::Instant;
+
 use super::operations::Query;
 use crate::{Desk, utc};
 
@@ -16,10 +18,19 @@ pub struct Retries {
 
 impl Retries {
     /// Searches for up to a second. Returns `None` if the search fails, which must not hide anything else.
+    ///
+    /// After a search that was cut short, the desk keeps the result for a minute, since the first page refreshes itself.
     pub async fn of(desk: &Desk) -> Option<Self> {
+        if let Some((_, count, since)) =
+            desk.retries().clone().filter(|(at, ..)| at.elapsed() < Duration::from_mins(1))
+        {
+            return Some(Self { count, since: Some(since) });
+        }
         let query = Query { state: "needs_retry".to_owned(), ..Query::default() };
         let (lines, next) = desk.list(&query, 1000, Duration::from_secs(1)).await.ok()?;
-        Some(Self { count: lines.len(), since: next.map(|(_, time)| utc(&time)) })
+        let (count, since) = (lines.len(), next.map(|(_, time)| utc(&time)));
+        *desk.retries() = since.clone().map(|since| (Instant::now(), count, since));
+        Some(Self { count, since })
     }
 
     /// Whether it is certain that there are none.

@@ -25,9 +25,20 @@ impl Desk {
         is_wanted: impl Fn(&Stuck) -> bool + Send,
         limit: usize,
     ) -> Result<(Vec<Case>, usize), Refused> {
+        self.waiting_after(is_wanted, 0, limit).await
+    }
+
+    /// The same for a later page.
+    pub(crate) async fn waiting_after(
+        &self,
+        is_wanted: impl Fn(&Stuck) -> bool + Send,
+        skipped: usize,
+        limit: usize,
+    ) -> Result<(Vec<Case>, usize), Refused> {
         let mut stuck = self.store.records().stuck(STUCK).await?;
         stuck.retain(is_wanted);
         let wanted = stuck.len();
+        stuck.drain(..skipped.min(wanted));
         stuck.truncate(limit);
         let (mut listed, mut records) = (self.read_in_pages(&stuck).await?, Vec::new());
         for it in stuck {

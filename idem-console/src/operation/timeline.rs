@@ -2,12 +2,13 @@
 
 use std::{slice, time::SystemTime};
 
-use idem_core::admin::{Notes, copy::StoredMessage};
+use idem_core::admin::{LogEntry, LogFilter, Notes, copy::StoredMessage};
 
 use crate::{
-    Case, Desk, Refused,
+    Case, Condition, Desk, Refused,
     desk::{job_names::JobNames, store::optional},
     jobs::JobState,
+    lists::log,
     text::stored_error::job_of_topic,
 };
 
@@ -40,6 +41,14 @@ impl Event {
         }
     }
 
+    fn of(entry: &LogEntry) -> Self {
+        let (by, (words, reason)) = (entry.decided.by(), log::words(entry));
+        let text = format!("{} by {by}: {}", entry.action.replace('_', " "), entry.decided.reason());
+        let is_decision =
+            ["completed", "not_done", "resumed"].contains(&&*entry.action) && !entry.decided.is_note();
+        Self { is_decision, ..Self::new(entry.place().0, &text).worded(&format!("{by} {words}: {reason}")) }
+    }
+
     fn worded(self, words: &str) -> Self {
         Self { words: Some(words.replace(char::is_control, " ")), ..self }
     }
@@ -56,13 +65,20 @@ impl Desk {
         let has_order =
             Notes::of(record).order().is_some() || (case.is_stopped() && case.is_sealed("journal"));
         let by = if has_order { "a retry, the worker or an operator" } else { "a retry or the worker" };
+        let is_ended_repeatable = record.state.ended_at().is_some()
+            && record
+                .point
+                .as_ref()
+                .is_some_and(|point| ["idem:repeatable", "idem:answered"].contains(&point.name()))
+            && case.condition() == Condition::Free;
         let began = event(case.began_at(), "began");
         // A cancellation writes a record for work that has never begun.
         let mut events = vec![if case.is_cancelled() { Event { words: None, ..began } } else { began }];
         if record.claimed_at > case.began_at() {
             // The token grows with each owner and each decision.
-            let decided = decisions.iter().filter(|it| it.operation == record.operation).count();
-            events.push(match record.token.saturating_sub(1 + decided as u64) {
+            events.push(match record.token.saturating_sub(1 + decisions.len() as u64) {
+                ..=1 if is_ended_repeatable => event(record.claimed_at, &format!("taken over by {by}"))
+                    .worded("claimed again, by a retry or by the worker, which only ends it so that it can expire"),
                 ..=1 => event(record.claimed_at, &format!("taken over by {by}")),
                 times => event(record.claimed_at, &format!("taken over by {by}, the last of {times} times"))
                     .worded(&format!("taken over by {by}, which has happened {times} times in all")),
@@ -113,11 +129,13 @@ impl Desk {
                 ),
             });
         }
-        for it in decisions {
-            let decision = it.decision.replace('_', " ");
-            let text = format!("{decision} by {}: {}", it.decided.by(), it.decided.reason());
-            events.push(Event { is_decision: true, ..event(it.at, &text) });
-        }
+        let mut filter = LogFilter::default();
+        filter.operation = Some(record.operation);
+        let actions = self.list_actions(&filter).await?.0.into_iter().rev();
+        let decisions = decisions.into_iter().map(|it| LogEntry::of_decision(record.id.clone(), it));
+        let mut entries = decisions.chain(actions).collect();
+        log::remove_explained_notes(&mut entries);
+        events.extend(entries.iter().map(Event::of));
         events.sort_by_key(|event| event.at);
         Ok(events)
     }

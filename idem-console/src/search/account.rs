@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use idem_core::{Scope, error::StoreErrorKind};
 use tokio::time::timeout;
 
+use super::terms::{readings, values};
 use crate::{
     Case, Desk, Refused,
     desk::{PATIENCE, search_result::Found},
@@ -22,14 +23,28 @@ pub const JOBS_APART: &str = "Jobs, such as renewals, belong to no account. Sear
     the id of an order or a subscription";
 
 impl Found<Line> {
-    /// Returns the newest operations of the account whose scope is exactly this text, unless the text names one of
-    /// these operations. A failure hides no other match, and becomes a warning.
+    /// Returns the newest operations of the first account whose scope is this text, or a value in this line of a
+    /// log, unless the text names one of these operations. A failure hides no other match, and becomes a warning.
     pub async fn of_account(desk: &Desk, text: &str, cases: &[Case]) -> Self {
         let text = text.trim();
         let is_other = text.contains('\n')
             || text.starts_with(Scope::JOB_PREFIX)
             || cases.iter().any(|case| case.is_named_in(text));
-        let Some(scope) = Scope::new(text).ok().filter(|_| !is_other) else { return Self::default() };
+        if is_other {
+            return Self::default();
+        }
+        let mut texts = [vec![text.to_owned()], readings(text), values(text)].concat();
+        texts.dedup();
+        for scope in texts.iter().filter_map(|text| Scope::new(text).ok()) {
+            let found = Self::of_scope(desk, scope).await;
+            if !found.items.is_empty() || !found.warnings.is_empty() {
+                return found;
+            }
+        }
+        Self::default()
+    }
+
+    async fn of_scope(desk: &Desk, scope: Scope) -> Self {
         let query = Query { scope: Some(scope), ..Query::default() };
         let (mut items, warning) = match timeout(PATIENCE, desk.list(&query, NEWEST, READING)).await {
             Ok(Ok((lines, None))) => (lines, None),

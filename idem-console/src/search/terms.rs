@@ -41,6 +41,29 @@ pub(crate) fn whole(text: &str) -> String {
     visible(text).trim().trim_matches('"').to_owned()
 }
 
+/// The text as one reference or account, and then without what a person has typed around it.
+pub(crate) fn readings(text: &str) -> Vec<String> {
+    let whole = whole(text);
+    let mut readings =
+        [&whole, bare(&whole), bare(&whole).trim_start_matches('#')].map(ToOwned::to_owned).to_vec();
+    readings.dedup();
+    readings.retain(|it| !it.is_empty());
+    readings
+}
+
+/// The first values with a digit in a line of an application's log, such as `order=ORD-1` or `"order":"ORD-1"`.
+pub(crate) fn values(line: &str) -> Vec<String> {
+    /// Each may cost a search of all recent records.
+    const MOST: usize = 4;
+    let line = whole(line).replace("\":", "=");
+    let after_names = line.split('=').skip(1).map(|rest| rest.trim_start_matches([' ', '"']));
+    let words = after_names.filter_map(|rest| rest.split(is_between).next()).map(bare);
+    // A short number is rather a status or a count, and a colon is part of a time.
+    let is_id =
+        |word: &&str| word.len() > 3 && word.contains(|it: char| it.is_ascii_digit()) && !word.contains(':');
+    words.filter(is_id).take(MOST).map(ToOwned::to_owned).collect()
+}
+
 fn is_between(it: char) -> bool {
     it.is_whitespace() || QUOTES.contains(it) || "=,;()[]{}".contains(it)
 }

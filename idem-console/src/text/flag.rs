@@ -9,10 +9,12 @@ pub(crate) enum Flag {
     Where,
     Effect,
     AllRows,
+    Encoding,
 }
 
 impl Flag {
-    pub(crate) const ALL: [Self; 4] = [Self::AnyShape, Self::Where, Self::Effect, Self::AllRows];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::AnyShape, Self::Where, Self::Effect, Self::AllRows, Self::Encoding];
 
     pub(crate) fn after(self, sentence: &str) -> String {
         format!("{sentence}{self}")
@@ -30,6 +32,7 @@ impl fmt::Display for Flag {
             Self::Where => " (--where)",
             Self::Effect => " (--effect)",
             Self::AllRows => " (--all-rows)",
+            Self::Encoding => " (--encoding windows-1252)",
         })
     }
 }

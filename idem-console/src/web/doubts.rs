@@ -11,7 +11,7 @@ use idem_core::admin::Notes;
 
 use super::{
     Frame,
-    page::{Fields, OrPage as _, Page, field, incident_is_over, page},
+    page::{Fields, OrPage as _, Page, field, incident_is_over, page, query},
 };
 use crate::{
     Case, Choice, Desk, Refused,
@@ -39,9 +39,31 @@ struct DoubtsPage<'a> {
     incident: Option<Incident>,
     /// The route whose operations are selected, or `*`.
     selected: Option<&'a str>,
+    /// How many operations the earlier pages have.
+    skipped: usize,
 }
 
 impl DoubtsPage<'_> {
+    /// The address of a page of this list, with a selection.
+    fn link(&self, skipped: usize, selected: &str) -> String {
+        let incident = self.incident.as_ref().map_or("", |it| &it.id);
+        let skipped = if skipped > 0 { skipped.to_string() } else { String::new() };
+        format!(
+            "{}/doubts{}",
+            self.frame.base,
+            query([("incident", incident), ("skip", &skipped), ("select", selected)])
+        )
+    }
+
+    fn selecting(&self, selected: &str) -> String {
+        self.link(self.skipped, selected)
+    }
+
+    fn next(&self) -> Option<String> {
+        let next = self.skipped.saturating_add(SHOWN);
+        (next < self.all).then(|| self.link(next, ""))
+    }
+
     fn routes(&self) -> BTreeSet<&str> {
         self.lines.iter().filter_map(|(line, _)| line.summary.route.as_deref()).collect()
     }
@@ -52,19 +74,21 @@ impl DoubtsPage<'_> {
 }
 
 pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
+    let skipped = field(&fields, "skip").and_then(|it| it.parse().ok()).unwrap_or(0);
     let (incident, cases, all) = if let Some(id) = field(&fields, "incident") {
-        let found = frame.desk.incident(id).await.or_page(&frame)?;
+        let found = frame.desk.incident(id, skipped).await.or_page(&frame)?;
         let Some((incident, cases)) = found.filter(|(it, _)| it.state == Trouble::InDoubt) else {
             return Ok(incident_is_over(frame));
         };
         let all = incident.count;
         (Some(incident), cases, all)
     } else {
-        let (cases, all) = frame.desk.waiting(|it| it.in_doubt, SHOWN).await.or_page(&frame)?;
+        let (cases, all) =
+            frame.desk.waiting_after(|it| it.in_doubt, skipped, SHOWN).await.or_page(&frame)?;
         (None, cases, all)
     };
     let lines = cases.iter().map(|case| (Line::of(case), case.choice())).collect();
-    Ok(page(&DoubtsPage { frame, lines, all, incident, selected: field(&fields, "select") }))
+    Ok(page(&DoubtsPage { frame, lines, all, incident, selected: field(&fields, "select"), skipped }))
 }
 
 /// Returns the operations of a form that are still as they were seen, and a sentence for each of the others.

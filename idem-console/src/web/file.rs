@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use askama::Template;
 use axum::{
     Extension,
+    body::Bytes,
     extract::{Multipart, multipart::MultipartError},
     http::{StatusCode, header},
     response::IntoResponse as _,
@@ -19,7 +20,7 @@ use crate::{
     Refused,
     files::{
         reconcile::{Meaning, Plan, Reading, export, merge_equal},
-        sheet::Sheet,
+        sheet::{Encoding, Sheet},
     },
 };
 
@@ -76,7 +77,7 @@ pub(super) async fn download(frame: Extension<Frame>) -> Page {
 }
 
 /// Returns the file and the other fields.
-async fn read(mut form: Multipart) -> Result<(Sheet, Fields), Refused> {
+async fn read(mut form: Multipart) -> Result<(Bytes, Fields), Refused> {
     let (mut file, mut fields) = (None, Fields::new());
     let reading = async {
         while let Some(part) = form.next_field().await? {
@@ -91,12 +92,15 @@ async fn read(mut form: Multipart) -> Result<(Sheet, Fields), Refused> {
         StatusCode::PAYLOAD_TOO_LARGE => Sheet::too_large(),
         _ => Refused::Decision("the file has not arrived whole: send it again".to_owned()),
     })?;
-    Ok((Sheet::read(&file.unwrap_or_default())?, fields))
+    Ok((file.unwrap_or_default(), fields))
 }
 
 pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart) -> Page {
     frame.may_decide()?;
-    let (sheet, fields) = read(form).await.or_page(&frame)?;
+    let (file, mut fields) = read(form).await.or_page(&frame)?;
+    // Only the upload has one. The preview sends the decoded text.
+    let encoding = field(&fields, "encoding").map(str::parse::<Encoding>).transpose().or_page(&frame)?;
+    fields.retain(|(name, _)| name != "encoding");
     let get = |name: &str| field(&fields, name).map(ToOwned::to_owned);
     // The statuses are numbered, because a browser changes the quotes in the name of a field.
     let meaning = |number: usize| {
@@ -119,6 +123,7 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
         any_shape: get("any shape").is_some(),
         blocked: false,
     };
+    let sheet = Sheet::read(&file, encoding.unwrap_or_default(), &reading.names()).or_page(&frame)?;
     let (mut plan, status, refusal) = match frame.desk.reconcile(&sheet, &reading, |_| {}).await {
         Ok(plan) => (plan, StatusCode::OK, None),
         // A file that has just been uploaded has no choices to keep.

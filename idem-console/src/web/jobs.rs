@@ -13,10 +13,13 @@ use super::{
     page::{Confirm, Fields, Notice, OrPage as _, Page, field, page, query},
 };
 use crate::{
+    Refused,
     desk::search_result::Found,
     jobs::{JobAction, JobCounts, JobLine, JobPlan, JobQuery, JobState},
     refused::refused,
 };
+
+const GONE: &str = "This job is no longer queued. It has run, or somebody has ended it, which the log shows.";
 
 const LINES: usize = 50;
 /// How often a page reads the store for its list.
@@ -31,7 +34,7 @@ struct JobsPage {
     lines: Vec<JobLine>,
     next: Option<String>,
     warnings: Vec<String>,
-    done: Option<String>,
+    done: Option<done::Done>,
 }
 
 impl JobsPage {
@@ -56,7 +59,7 @@ pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Quer
     let counts = JobCounts::of(&frame.desk, filters.name.as_deref());
     let (counts, (found, next)) =
         tokio::try_join!(counts, filters.list(&frame.desk, LINES, READS, false)).or_page(&frame)?;
-    let done = done::sentence(&fields, "job");
+    let done = done::Done::of(&fields, "job");
     Ok(page(&JobsPage { frame, filters, counts, lines: found.items, next, warnings: found.warnings, done }))
 }
 
@@ -106,7 +109,11 @@ pub(super) async fn act(
         _ => return refused("The form names no action.").or_page(&frame),
     };
     frame.may_decide()?;
-    let mut plan = JobPlan::for_one(&frame.desk, action, &id, None, |_| {}).await.or_page(&frame)?;
+    let mut plan = match JobPlan::for_one(&frame.desk, action, &id, None, |_| {}).await {
+        Err(Refused::NotFound(_)) => refused(GONE),
+        plan => plan,
+    }
+    .or_page(&frame)?;
     if field(&fields, "confirmed").is_none() {
         let mut facts: Vec<_> = plan.jobs.iter().map(|line| ("Message", line.id.clone())).collect();
         facts.extend(plan.preview.iter().map(|line| ("Selected", line.clone())));
@@ -119,17 +126,11 @@ pub(super) async fn act(
             facts,
             fields,
             button,
+            asks_why: true,
+            typed: Fields::new(),
         }));
     }
-    let changed = plan.apply(&frame.desk).await;
-    for id in &changed {
-        tracing::info!(
-            by = frame.person.name,
-            action = plan.verb(),
-            message_id = id,
-            "a person acted on a job"
-        );
-    }
+    let changed = plan.apply(&frame.desk, &frame.signed(&fields)?).await;
     if let Some(problem) = plan.problems.first() {
         let notice = Notice { frame, title: "Not all of it is done", text: problem.clone() };
         return Ok((StatusCode::CONFLICT, page(&notice)).into_response());

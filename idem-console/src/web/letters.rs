@@ -33,11 +33,11 @@ struct LettersPage {
     frame: Frame,
     groups: Vec<LetterGroup>,
     warnings: Vec<String>,
-    done: Option<String>,
+    done: Option<done::Done>,
 }
 
 pub(super) async fn letters(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
-    let done = done::sentence(&fields, "dead letter");
+    let done = done::Done::of(&fields, "dead letter");
     let found = LetterGroup::by_cause(&frame.desk, None, "").await.or_page(&frame)?;
     Ok(page(&LettersPage { frame, groups: found.items, warnings: found.warnings, done }))
 }
@@ -105,19 +105,21 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
         let (question, words, button) = confirmation(&groups, ids.len(), is_discarded);
         fields.retain(|(name, _)| name != "ids");
         fields.push(("ids".to_owned(), ids.join(" ")));
-        return Ok(page(&Confirm { frame, question, words, facts, fields, button }));
+        return Ok(page(&Confirm {
+            frame,
+            question,
+            words,
+            facts,
+            fields,
+            button,
+            asks_why: true,
+            typed: Fields::new(),
+        }));
     }
-    let done = if is_discarded { frame.desk.discard(&ids).await } else { frame.desk.retry(&ids).await };
-    tracing::info!(
-        by = frame.person.name,
-        action,
-        messages = done.as_ref().unwrap_or(&0),
-        "a person acted on dead letters"
-    );
+    let (desk, decided) = (&frame.desk, frame.signed(&fields)?);
+    let done =
+        if is_discarded { desk.discard(&ids, &decided).await } else { desk.retry(&ids, &decided).await };
     let count = done.or_page(&frame)?;
-    for id in &ids {
-        tracing::info!(by = frame.person.name, action, message_id = id, "a person acted on a dead letter");
-    }
     let action = if is_discarded { JobAction::Discard } else { JobAction::Retry };
     Ok(done::redirect(&frame, "letters", action, count))
 }
@@ -129,7 +131,7 @@ fn confirmation(groups: &[LetterGroup], count: usize, is_discarded: bool) -> (St
         format!("{count} {}{}", if are_jobs { "job" } else { "message" }, if count == 1 { "" } else { "s" });
     match (is_discarded, are_jobs) {
         (true, true) => {
-            let words = "No relay runs them, and later messages of their order keys can go on. The log of decisions gets no entry";
+            let words = "No relay runs them, and later messages of their order keys can go on";
             (format!("Discard {what}?"), words.to_owned(), "Discard")
         }
         (true, false) => {

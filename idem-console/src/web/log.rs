@@ -1,22 +1,60 @@
-//! The log of decisions.
+//! The log of decisions and actions.
+//!
+//! Addresses get into logs and histories. So an operation is named there by its id, never by its key.
 
 use askama::Template;
-use axum::Extension;
-use idem_core::admin::LoggedDecision;
+use axum::{
+    Extension, Form,
+    extract::Query,
+    response::{IntoResponse as _, Redirect},
+};
+use idem_core::store::OperationId;
+use uuid::Uuid;
 
 use super::{
     Frame,
-    page::{OrPage as _, Page, page},
+    page::{Fields, OrPage as _, Page, field, page, query},
 };
+use crate::{
+    Refused,
+    lists::log::{Log, LogQuery},
+};
+
+const LINES: u32 = 100;
 
 #[derive(Template)]
 #[template(path = "decisions.html")]
-struct DecisionsPage {
+struct LogPage<'a> {
     frame: Frame,
-    log: Vec<(String, LoggedDecision)>,
+    by: &'a str,
+    operation: &'a str,
+    is_first: bool,
+    log: Log,
 }
 
-pub(super) async fn decisions(Extension(frame): Extension<Frame>) -> Page {
-    let log = frame.desk.log().await.or_page(&frame)?;
-    Ok(page(&DecisionsPage { frame, log }))
+fn link(frame: &Frame, by: &str, operation: &str, cursor: &str) -> String {
+    format!("{}/decisions{}", frame.base, query([("by", by), ("operation", operation), ("cursor", cursor)]))
+}
+
+pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
+    let [by, operation, cursor] =
+        ["by", "operation", "cursor"].map(|it| field(&fields, it).unwrap_or_default());
+    let id = (!operation.is_empty()).then(|| Uuid::try_parse(operation)).transpose();
+    let id = id.map_err(|_| Refused::NotFound(String::new())).or_page(&frame)?;
+    let query = LogQuery {
+        by: by.to_owned(),
+        operation: id.map(|id| OperationId::from_bytes(id.into_bytes())),
+        cursor: cursor.to_owned(),
+    };
+    let log = frame.desk.log(&query, LINES).await.or_page(&frame)?;
+    Ok(page(&LogPage { frame, by, operation, is_first: cursor.is_empty(), log }))
+}
+
+pub(super) async fn filter(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
+    let [by, text] = ["by", "operation"].map(|it| field(&fields, it).unwrap_or_default().trim());
+    let operation = match text {
+        "" => String::new(),
+        text => frame.desk.operation_in_log(text).await.or_page(&frame)?.to_string(),
+    };
+    Ok(Redirect::to(&link(&frame, by, &operation, "")).into_response())
 }

@@ -49,9 +49,23 @@ struct OperationPage<'a> {
     may_be_queued: bool,
     /// The messages of a job whose last try has failed.
     queued: Found<JobLine>,
+    /// What a person has typed before going back from a confirmation.
+    typed: &'a Fields,
 }
 
 impl OperationPage<'_> {
+    fn typed(&self, name: &str) -> &str {
+        field(self.typed, name).unwrap_or_default()
+    }
+
+    fn typed_for(&self, start: &str, effect: &str) -> &str {
+        self.typed(&format!("{start} {effect}"))
+    }
+
+    fn was_ticked(&self, name: &str) -> bool {
+        field(self.typed, name).is_some()
+    }
+
     fn error_of(&self, effect: &str) -> Option<&str> {
         self.failed.filter(|(name, _)| *name == effect).map(|(_, error)| error)
     }
@@ -59,10 +73,10 @@ impl OperationPage<'_> {
 
 pub(super) async fn operation(frame: Extension<Frame>, Path(id): Path<String>) -> Page {
     let case = frame.desk.find_one(&id).await.or_page(&frame)?;
-    show(frame.0, &case, false).await
+    show(frame.0, &case, false, &Fields::new()).await
 }
 
-async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
+async fn show(frame: Frame, case: &Case, reveal: bool, typed: &Fields) -> Page {
     let desk = &frame.desk;
     let (events, (twins, has_all_twins)) =
         tokio::try_join!(desk.timeline(case), desk.near_twins(case)).or_page(&frame)?;
@@ -83,6 +97,7 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
         report: &report,
         state: queued.state_of(case),
         queued,
+        typed,
         choice: case.choice(),
     }))
 }
@@ -106,6 +121,12 @@ pub(super) async fn submit(
         return reveal(frame, &id).await;
     }
     frame.may_decide()?;
+    if field(&fields, "back").is_some() {
+        let case = frame.desk.find_one(&id).await.or_page(&frame)?;
+        // A finding about an earlier version would look as if it were about this one.
+        let is_current = field(&fields, "version") == Some(&case.version());
+        return show(frame, &case, false, &if is_current { fields } else { Fields::new() }).await;
+    }
     match field(&fields, "kind") {
         Some("stop") => stops::give(frame, &id, true, fields).await,
         Some("retry") => stops::give(frame, &id, false, fields).await,
@@ -119,7 +140,7 @@ async fn reveal(frame: Frame, id: &str) -> Page {
     }
     let case = frame.desk.find_one(id).await.or_page(&frame)?;
     tracing::warn!(by = frame.person.name, id = ?case.record.id, "a person looked at the contents of a record");
-    show(frame, &case, true).await
+    show(frame, &case, true, &Fields::new()).await
 }
 
 async fn decide(frame: Frame, id: &str, mut fields: Fields) -> Page {
@@ -129,6 +150,7 @@ async fn decide(frame: Frame, id: &str, mut fields: Fields) -> Page {
     let decided =
         ruling.signed(&frame.person.name, field(&fields, "why").unwrap_or_default()).or_page(&frame)?;
     if field(&fields, "confirmed").is_none() {
+        let typed = fields.clone();
         // The next form has the results as they were read now.
         for (effect, result) in &ruling.results {
             fields.retain(|(name, _)| *name != format!("result {effect}"));
@@ -154,7 +176,16 @@ async fn decide(frame: Frame, id: &str, mut fields: Fields) -> Page {
         facts.push(("Reason", decided.reason().to_owned()));
         let warnings = Ruling::twin_warnings(&frame.desk, &[(&case, &ruling)]).await;
         facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
-        return Ok(page(&Confirm { frame, question, words, facts, fields, button: "Decide" }));
+        return Ok(page(&Confirm {
+            frame,
+            question,
+            words,
+            facts,
+            fields,
+            button: "Decide",
+            asks_why: false,
+            typed,
+        }));
     }
     frame.desk.decide(&case, &ruling, &decided).await.or_page(&frame)?;
     // A reload of the next page sends nothing.
@@ -170,6 +201,9 @@ async fn ruling(desk: &Desk, case: &Case, fields: &Fields) -> Result<Ruling, Ref
             .map_err(|_| Refused::Decision("the response needs an HTTP status, such as 201".to_owned()))?;
         let body = field(fields, "body").unwrap_or_default();
         return desk.answer(case, status, body.into(), "application/json");
+    }
+    if ["status", "body"].iter().any(|name| field(fields, name).is_some_and(|it| !it.trim().is_empty())) {
+        return refused("there is a status or a body, but the handler is marked as having done nothing");
     }
     let (open, mut findings) = (case.open(), Vec::new());
     for (name, outcome) in fields {

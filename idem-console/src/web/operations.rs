@@ -89,7 +89,7 @@ fn refused(frame: Frame, fields: &Fields, refused: Refused) -> Page {
 
 pub(super) async fn list(Extension(frame): Extension<Frame>, fields: extract::Query<Fields>) -> Page {
     if let Some(id) = field(&fields, "incident") {
-        let Some((incident, cases)) = frame.desk.incident(id).await.or_page(&frame)? else {
+        let Some((incident, cases)) = frame.desk.incident(id, 0).await.or_page(&frame)? else {
             return Ok(incident_is_over(frame));
         };
         let lines = cases.iter().map(Line::of).collect();
@@ -109,7 +109,7 @@ pub(super) async fn list(Extension(frame): Extension<Frame>, fields: extract::Qu
     let [state, route, since, until, cursor] = ["state", "route", "since", "until", "cursor"]
         .map(|it| field(&fields, it).unwrap_or_default().to_owned());
     let scope = account.as_ref().map(|id| id.scope().clone());
-    let query = Query { state, route, scope, since, until, cursor };
+    let query = Query { state, route, scope, since, until, cursor, reveal: false };
     let (lines, next) = match frame.desk.list(&query, LINES, PATIENCE).await {
         Ok(listed) => listed,
         Err(error) => return refused(frame, &fields, error),

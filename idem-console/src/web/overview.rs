@@ -70,7 +70,8 @@ impl OverviewPage {
 pub(super) const fn list_of(state: Trouble) -> Option<&'static str> {
     match state {
         Trouble::InDoubt => Some("doubts"),
-        Trouble::Stopped | Trouble::Blocked => Some("operations?state=blocked"),
+        Trouble::Stopped => Some("operations?state=stopped"),
+        Trouble::Blocked => Some("operations?state=blocked"),
         Trouble::Dead => Some("letters"),
         Trouble::Abandoned => Some("operations?state=abandoned"),
         Trouble::FailingJob => Some("jobs?state=failing"),

@@ -9,6 +9,8 @@ use axum::{
     response::{Html, IntoResponse, Response},
 };
 
+use idem_core::admin::Decided;
+
 use super::Frame;
 use crate::{
     Refused,
@@ -94,6 +96,10 @@ pub(super) struct Confirm {
     pub(super) facts: Vec<(&'static str, String)>,
     pub(super) fields: Vec<(String, String)>,
     pub(super) button: &'static str,
+    /// Whether the reason is asked for here, since no form before has done that.
+    pub(super) asks_why: bool,
+    /// What the person has typed into the form before, which gets it back.
+    pub(super) typed: Fields,
 }
 
 pub(super) type Fields = Vec<(String, String)>;
@@ -120,6 +126,11 @@ pub(super) fn encoded(value: &str) -> String {
 }
 
 impl Frame {
+    /// Signs an action with the reason of its form.
+    pub(super) fn signed(&self, fields: &Fields) -> Result<Decided, Failure> {
+        Decided::new(self.person.name.trim(), field(fields, "why").unwrap_or_default().trim()).or_page(self)
+    }
+
     pub(super) fn may_decide(&self) -> Result<(), Failure> {
         if self.person.decides { Ok(()) } else { refused("You may only look.").or_page(self) }
     }

@@ -2,7 +2,6 @@
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
-use idem_core::admin::Decided;
 
 use super::{
     Frame,
@@ -19,13 +18,13 @@ struct Ordered<'a> {
     frame: Frame,
     id: &'a str,
     is_partial: bool,
+    has_changes: bool,
     lines: Vec<String>,
     warnings: Vec<String>,
 }
 
 pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields) -> Page {
-    let why = field(&fields, "why").unwrap_or_default();
-    let decided = Decided::new(frame.person.name.trim(), why.trim()).or_page(&frame)?;
+    let decided = frame.signed(&fields)?;
     let is_account = field(&fields, "account").is_some();
     let mut orders = if is_account {
         let case = frame.desk.find_one(id).await.or_page(&frame)?;
@@ -47,9 +46,10 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
         };
         let warnings = orders.twin_warnings(&frame.desk).await;
         facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
+        let typed = fields.clone();
         fields.push(("shown".to_owned(), names.join(" ")));
         let (words, button) = (orders.words().to_owned(), if stop { "Stop" } else { "Retry" });
-        return Ok(page(&Confirm { frame, question, words, facts, fields, button }));
+        return Ok(page(&Confirm { frame, question, words, facts, fields, button, asks_why: false, typed }));
     }
     if is_account && !stop {
         // What somebody has stopped since the question stays stopped.
@@ -60,7 +60,15 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
     let is_partial = given.is_partial();
     if is_account || is_partial {
         let warnings = Vec::from_iter(orders.warning_on_account(&frame.desk).await);
-        return Ok(page(&Ordered { frame, id, is_partial, lines: orders.report(&given), warnings }));
+        let has_changes = !given.changed.is_empty();
+        return Ok(page(&Ordered {
+            frame,
+            id,
+            is_partial,
+            has_changes,
+            lines: orders.report(&given),
+            warnings,
+        }));
     }
     Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
 }

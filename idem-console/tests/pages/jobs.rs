@@ -42,7 +42,10 @@ async fn a_cancellation_is_confirmed_first() {
     assert_eq!(refused.status, StatusCode::CONFLICT);
     assert!(send(&app, &ANNA, &job, "action=cancel").await.text.contains("Cancel the job "));
     assert_eq!(see(&app, "anna", &job).await.status, StatusCode::OK);
-    assert_eq!(send(&app, &ANNA, &job, "action=cancel&confirmed=yes").await.status, StatusCode::SEE_OTHER);
+    assert_eq!(
+        send(&app, &ANNA, &job, "action=cancel&why=x&confirmed=yes").await.status,
+        StatusCode::SEE_OTHER
+    );
     assert_eq!(see(&app, "anna", &job).await.status, StatusCode::NOT_FOUND);
 }
 

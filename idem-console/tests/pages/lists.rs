@@ -94,7 +94,7 @@ async fn a_dead_letter_shows_its_real_error_and_its_operation() {
     let form = format!("ids={}&action=discard", letter.replace("/letter/", ""));
     let me = [("person", "anna"), OWN];
     assert!(send(&app, &me, "/letters", &form).await.text.contains("Discard 1 message?"));
-    send(&app, &me, "/letters", &format!("{form}&confirmed=yes")).await;
+    send(&app, &me, "/letters", &format!("{form}&why=x&confirmed=yes")).await;
     assert_eq!(see(&app, "anna", &letter).await.status, StatusCode::NOT_FOUND);
 }
 

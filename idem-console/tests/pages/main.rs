@@ -155,7 +155,8 @@ async fn only_the_dead_letters_that_were_shown_are_sent_again() {
     let (_, ids) = asked.text.split_once(r#"name="ids" value=""#).expect("the messages that were shown");
     let one = ids.split([' ', '"']).next().expect("an id");
     let sent =
-        send(&app, &[("person", "anna"), OWN], "/letters", &format!("{form}&ids={one}&confirmed=yes")).await;
+        send(&app, &[("person", "anna"), OWN], "/letters", &format!("{form}&ids={one}&why=x&confirmed=yes"))
+            .await;
     assert_eq!(sent.status, StatusCode::SEE_OTHER);
     assert!(see(&app, "anna", "").await.text.contains("106 dead letters"));
 }

@@ -1,6 +1,6 @@
 //! Decisions about many operations.
 
-use idem_console::__command::{Meaning, Reading, Sheet};
+use idem_console::__command::{Encoding, LogQuery, Meaning, Reading, Sheet};
 
 use super::*;
 
@@ -80,8 +80,8 @@ async fn our_own_list_is_filled_in_and_each_row_is_tied_to_its_version() {
         "{decided}"
     );
     assert!(send(&app, &ME, "/doubts/decide", &form).await.text.contains("0 decisions are written"));
-    let log = desk.log().await.expect("the log");
-    assert_eq!(log.iter().filter(|(_, it)| it.decided.reason().starts_with("the list, row ")).count(), 8);
+    let log = desk.log(&LogQuery::default(), 100).await.expect("the log").lines;
+    assert_eq!(log.iter().filter(|it| it.why.starts_with("the list, row ")).count(), 8);
     let effects = desk.find_one("refund-601").await.expect("there").effects();
     assert_eq!(effects[0].result.as_deref(), Some(r#""re_5""#));
 }
@@ -191,7 +191,7 @@ async fn a_person_chooses_among_the_effects_in_doubt_and_no_other_is_decided() {
 async fn the_comparison_with_the_records_tells_its_progress() {
     let (app, desk) = console().await;
     let (file, _) = export(&app).await;
-    let sheet = Sheet::read(file.as_bytes()).expect("a sheet");
+    let sheet = Sheet::read(file.as_bytes(), Encoding::default(), &[]).expect("a sheet");
     let meanings = vec![("completed".to_owned(), Meaning::Happened("<Refund ID>".to_owned()))];
     let mut told = Vec::new();
     let reading = Reading { meanings, ..Reading::default() };

@@ -53,7 +53,7 @@ async fn the_retry_of_an_account_lifts_only_the_stops_that_were_shown() {
     let overview = see(&app, "viewer", "").await.text;
     assert!(overview.contains("stopped</h2>") && overview.contains("fraud"), "{overview}");
     assert!(!overview.contains("<i>fraud"), "{overview}");
-    assert!(see(&app, "viewer", "/operations?state=blocked").await.text.contains("stopped</span>"));
+    assert!(see(&app, "viewer", "/operations?state=stopped").await.text.contains("stopped</span>"));
     let page = see(&app, "viewer", "/operation/order-1044").await.text;
     assert!(page.contains("answered 422") && !page.contains("Correct the handler"), "{page}");
 

@@ -1,7 +1,7 @@
 //! A store that cannot list its records gets no all-clear from a search that it could not make.
 
 use idem_console::{
-    __command::{Meaning, Reading, Sheet},
+    __command::{Encoding, Meaning, Reading, Sheet},
     Ruling,
 };
 
@@ -18,7 +18,7 @@ async fn each_search_says_what_it_has_not_compared() {
         assert_eq!(warnings.contains("not all completed operations"), lacks_list, "{warnings}");
 
         let export = format!("key,status,id\n{},paid,ch_9000\n", case.record.provider_key("charge").hex());
-        let sheet = Sheet::read(export.as_bytes()).expect("a file");
+        let sheet = Sheet::read(export.as_bytes(), Encoding::default(), &[]).expect("a file");
         let meanings = vec![("paid".to_owned(), Meaning::Happened("<id>".to_owned()))];
         let plan = desk.reconcile(&sheet, &Reading { meanings, ..Reading::default() }, drop).await;
         let warnings = plan.expect("a plan").warnings.join("\n");

@@ -2,7 +2,8 @@
 
 It opens the demo, or with --export the incident of idem-cli/tests/stories/incident.rs in DATABASE_URL.
 With --dead-jobs it opens the bad deploy of incident/queued.rs there, and with --outage the doubts of
-incident/queued/cards.rs.
+incident/queued/cards.rs. With --haste it clicks twice and goes back, in the trouble of
+incident/queued/truth.rs.
 The pictures go to IDEM_PICTURES, or to a temporary folder. Needs Debian's chromium and chromium-driver.
 """
 
@@ -13,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 from driver import ENTER, SPACE, Browser, browser
+from haste import act_in_haste
 
 # What a laptop's browser shows of a page, in pixels.
 LAPTOP: tuple[int, int] = (1280, 600)
@@ -53,7 +55,7 @@ def settle_one(it: Browser, reference: str, result: str, state: str) -> None:
     it.click("Check this decision")
     it.see(f'charge happened, with "{result}"', "This cannot be taken back", picture="confirm")
     it.click("Decide")
-    it.see(state, "by anna: found in the provider's list", picture="decided")
+    it.see(state, "anna found that charge happened: found in the provider's list", picture="decided")
 
 
 def tell_the_demo(it: Browser) -> None:
@@ -111,6 +113,7 @@ def tell_the_demo(it: Browser) -> None:
     show_all(it, "dead letters")
     it.click("Send 1 again")
     it.see("Send 1 message again?")
+    it.write("Why?", "the broker is back")
     it.click("Send again")
     it.see("connection refused", "message too large", picture="letters")
 
@@ -122,6 +125,7 @@ def tell_the_demo(it: Browser) -> None:
     it.see("renewal for order-", picture="job")
     it.click("Cancel the job")
     it.see("This cannot be taken back", "1 job of renewal", picture="job-cancel")
+    it.write("Why?", "she has left")
     it.click("Cancel the job")
     it.see("1 job was cancelled", "Dead jobs by cause", picture="job-cancelled")
 
@@ -145,6 +149,7 @@ def retry_dead_jobs(it: Browser) -> None:
         assert it.script(rows) == left
         it.click("Retry all")
         it.see(f"Retry {count} jobs?", f"{count} jobs of", picture="jobs-retry")
+        it.write("Why?", "deployed")
         it.click("Retry")
         it.see(f"{count} dead letters will be tried again", picture="jobs-retried")
         it.see("These events and jobs" if left > 1 else "There are no dead letters")
@@ -291,8 +296,9 @@ def main() -> None:
     parser.add_argument("--export", type=Path, help="the provider's file for the incident")
     parser.add_argument("--dead-jobs", action="store_true", help="retry the jobs of the bad deploy")
     parser.add_argument("--outage", type=Path, help="the provider's file for the outage of three causes")
+    parser.add_argument("--haste", type=Path, help="the provider's file for the hasty operator")
     arguments = parser.parse_args()
-    has_database = arguments.export or arguments.dead_jobs or arguments.outage
+    has_database = arguments.export or arguments.dead_jobs or arguments.outage or arguments.haste
     store = os.environ["DATABASE_URL"].partition(":")[0] if has_database else "demo"
     pictures = Path(os.environ.get("IDEM_PICTURES") or tempfile.mkdtemp()) / store
     pictures.mkdir(parents=True, exist_ok=True)
@@ -314,6 +320,8 @@ def main() -> None:
                 it.see("The last refresh failed")
             elif arguments.outage:
                 settle_the_outage(it, arguments.outage)
+            elif arguments.haste:
+                act_in_haste(it, arguments.idem, arguments.haste)
             elif arguments.dead_jobs:
                 retry_dead_jobs(it)
             else:

@@ -71,6 +71,18 @@ class Browser:
         named = f'[normalize-space()="{text}"]'
         self.press(f'//a{named} | //button{named} | //label[contains(., "{text}")]/input[@type="radio"]')
 
+    def click_twice(self, text: str) -> None:
+        """The second click comes while the response to the first is under way, and the browser drops that."""
+        button = {ELEMENT: self.find(f'//button[normalize-space()="{text}"]')}
+        self.script("const it = arguments[0]; setTimeout(() => it.click(), 100); it.click()", button)
+
+    def delay(self, milliseconds: int) -> None:
+        conditions = {"latency": milliseconds, "download_throughput": -1, "upload_throughput": -1}
+        self.send("/chromium/network_conditions", {"network_conditions": conditions})
+
+    def value(self, label: str) -> str:
+        return self.send(f"/element/{self.find(self.field(label))}/property/value", method="GET")
+
     def field(self, label: str) -> str:
         named = f'//label[starts-with(normalize-space(), "{label}")]/*[not(@type="radio")]'
         return f'({named} | //*[starts-with(@aria-label, "{label}")])[1]'

@@ -58,6 +58,12 @@ async fn each_dialect_of_an_export_gives_the_same_findings() {
         .into(),
         format!("{EXPORT}\u{feff}{header}\nch_b_1,succeeded,\nch_d_1,pending,\n").into(),
         EXPORT.replace(",\n", ",null\n").into_bytes(),
+        format!(
+            "Payments, January 2027\nCreated 04.01.2027, 09:30\n\n{}",
+            EXPORT.replace(',', ";").replace(";\n", ";12,50\n")
+        )
+        .into(),
+        format!("\"{}", EXPORT.replace(',', "\", \"").replace('\n', "\"\n\"")).trim_end_matches('"').into(),
         EXPORT.replace(",\n", "\n").replace("ch_a_1", "\"=\"\"ch_a_1\"\"\"").into(),
     ] {
         assert_eq!(
@@ -67,6 +73,17 @@ async fn each_dialect_of_an_export_gives_the_same_findings() {
             export.escape_ascii()
         );
     }
+}
+
+#[tokio::test]
+async fn another_encoding_is_an_error_and_no_finding() {
+    let shop = shop().await;
+    let export = b"id,status,key\nch_a_1,Zako\xf1czona,\nch_b_1,succeeded,\n";
+    let flags = json(&["--where", "status=Zakończona"]);
+    let said = shop.audit_files(export, "ch_a_1", &flags).await;
+    assert!(said.code == 3 && said.error.contains("row 2") && said.error.contains("--encoding"), "{said:?}");
+    let said = shop.audit_files(export, "ch_a_1", &[&flags[..], &["--encoding=windows-1250"]].concat()).await;
+    assert_eq!(findings(&said), FOUND[..1]);
 }
 
 #[tokio::test]

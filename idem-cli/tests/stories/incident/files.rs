@@ -53,7 +53,7 @@ async fn fifty_are_settled_from_one_file_in_each_dialect(incident: Incident) {
     assert!(said.code == 0 && said.text.ends_with("50 decisions are written.\n"), "{said:?}");
     let log = incident.idem(&["log"]).await.text;
     assert!(
-        log.matches("anna").count() == 50 && log.contains("the export, row 4 (charge happened)"),
+        log.matches("anna").count() == 50 && log.contains("charge happened  the export, row 4\n"),
         "{log}"
     );
     for order in 1..=50 {

@@ -12,7 +12,8 @@ on_both! {
 }
 
 impl Incident {
-    async fn bury(&self, topic: &str, errors: &[String]) {
+    #[expect(clippy::disallowed_methods, reason = "a dead letter needs a time")]
+    pub(super) async fn bury(&self, topic: &str, errors: &[String]) {
         let now = std::time::SystemTime::now();
         let letter = |error: &String| {
             let mut it = StoredMessage::default();
@@ -31,7 +32,7 @@ impl Incident {
     }
 
     /// Leaves a payout to each of these people in doubt, in one operation. Each has its name as its reference.
-    async fn lose_payouts(&self, order: u32, people: [&'static str; 2]) {
+    pub(super) async fn lose_payouts(&self, order: u32, people: [&'static str; 2]) {
         let work = async move |mut op: Operation| {
             let names = people.map(|it| (EffectName::from(format!("payout {it}")).reference(it), ()));
             let call = async |(), _| {
@@ -117,6 +118,29 @@ async fn a_file_repeats_no_call_whose_twin_may_have_paid(it: Incident) {
 }
 
 #[tokio::test]
+async fn only_a_declined_twin_has_certainly_not_paid() {
+    let it = Incident::on_sqlite().await;
+    it.lose(1..=2).await;
+    for (order, status) in [(1, "409"), (2, "402")] {
+        it.send(100 + order, &reference(order), None).await;
+        let name = Incident::id(100 + order).name();
+        let seen = format!("{name}@{}", it.json(&["show", &name]).await["version"].as_str().unwrap());
+        assert_eq!(it.idem(&["answer", &seen, status, "--why=by hand", "--yes"]).await.code, 0);
+    }
+    let file = "key,status\nK1,Denied\nK2,Denied";
+    assert_eq!(it.preview(file, &["--not-done=Denied"], &["decide it alone"]).await, ["invoice 2 again"]);
+}
+
+#[tokio::test]
+async fn a_row_that_cannot_be_decoded_lets_no_other_row_repeat_its_call() {
+    let it = Incident::on_sqlite().await;
+    it.lose([1]).await;
+    let file = b"key;Typ;status;id\nK1;Refund;Failed;re_0\nK1;Refund\xa0;Paid;re_1";
+    let flags = ["--where=Typ=Refund", "--not-done=Failed", "--happened=Paid"];
+    assert_eq!(it.preview(file, &flags, &["row 3", "--encoding windows-1252"]).await, NONE);
+}
+
+#[tokio::test]
 async fn a_row_that_matches_only_by_reference_decides_once_its_kind_is_stated() {
     let it = Incident::on_sqlite().await;
     it.lose([1]).await;
@@ -138,6 +162,9 @@ async fn a_row_that_matches_only_by_reference_decides_once_its_kind_is_stated() 
         ["re_1 invoice 1"]
     );
     assert_eq!(it.preview("key,status,id\nK1,happened,re_1", &[], &[]).await, ["re_1 invoice 1"]);
+
+    let by_beginning = [COMPLETED, "--effect=c*", "--all-rows"];
+    assert_eq!(it.preview(export(&[payment]), &by_beginning, &["matches only by its reference"]).await, NONE);
 
     it.lose_payouts(2, ["ann", "bob"]).await;
     let file = "reference,status,id\nann,happened,po_7001\nbob,happened,po_7002";

@@ -6,12 +6,15 @@ mod answered;
 mod cards;
 mod causes;
 mod customers;
+mod log;
 mod model;
+mod operator;
 mod outages;
 mod searches;
 mod selection;
 mod shop;
 mod states;
+mod truth;
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -174,7 +177,7 @@ async fn a_cancelled_job_never_runs_and_one_that_has_begun_stays(incident: Incid
     incident.tells(&of_state("failing"), 5, &["0 jobs cancelled", "idem answer"]).await;
     incident.tells(&of_state("scheduled"), 0, &["1 job cancelled", &shop.name("payout", "delayed")]).await;
     assert_eq!(incident.jobs(&["--reveal"], "key").await, ["begun"]);
-    incident.tells(&["log"], 0, &["No decisions"]).await;
+    incident.tells(&["log"], 0, &["cancelled the job payout"]).await;
 
     shop.queue("payout", "refused", "429").await;
     shop.elapse(Duration::from_mins(15)).await;

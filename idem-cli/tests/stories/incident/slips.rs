@@ -167,12 +167,19 @@ async fn encodings_footers_and_ragged_rows(incident: Incident) {
     let both = ["invoice 2 again", "re_1 invoice 1"];
     let french = b"key;\xc9tat;N\xb0\r\nK1;Ex\xe9cut\xe9;re_1\r\nK2;Rejet\xe9;re_2\r\n";
     let flags = ["--status-column=État", "--happened=Exécuté=<N°>", "--not-done=Rejeté"];
-    assert_eq!(it.preview(french, &flags, &[]).await, both);
+    assert_eq!(it.preview(french, &flags, &["--encoding windows-1252"]).await, NONE);
+    assert_eq!(it.preview(french, &[&flags[..], &["--encoding=windows-1252"]].concat(), &[]).await, both);
+    let unused = b"key;status;id;Geb\xfchr\nK1;happened;re_1;\x80\nK2;not done;;\x80";
+    assert_eq!(it.preview(unused, &[], &[]).await, both);
+    let stored = ["row 2: the result has another encoding"];
+    assert_eq!(it.preview(b"key;status;id\nK1;happened;re_\xe91", &[], &stored).await, NONE);
     let russian =
         b"key;status;id\nK1;\xc8\xf1\xef\xee\xeb\xed\xe5\xed;re_1\nK2;\xce\xf2\xea\xeb\xee\xed\xe5\xed;re_2";
     for flag in ["--happened=Исполнен", "--happened=��������"] {
-        assert_eq!(it.preview(russian, &[flag], &["neither UTF-8 nor Windows-1252"]).await, NONE);
+        assert_eq!(it.preview(russian, &[flag], &["has another encoding"]).await, NONE);
     }
+    let flags = ["--encoding=windows-1251", "--happened=Исполнен", "--not-done=Отклонен"];
+    assert_eq!(it.preview(russian, &flags, &[]).await, both);
     for file in [
         "key,status,id\nK1,happened,re_1,\nK2,not done,,",
         "key,status,id\nK1,happened,re_1\nK2,not done\nTotal,2\nBalance,1,2,3",

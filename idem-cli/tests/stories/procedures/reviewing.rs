@@ -78,7 +78,11 @@ async fn review(folder: &Path, bank: &Bank, databases: &str, wait: impl AsyncFn(
     assert!(run(audit).await.text.contains("unbooked: re_manual"));
     let history = run(step("$OLD_URL")).await.text;
     assert!(history.contains("paid by hand") && history.contains("the token was stolen"), "{history}");
-    assert_eq!(history.matches("a dispute").count(), 2, "both databases have the earlier stop: {history}");
+    assert_eq!(
+        history.matches("a dispute").count(),
+        3,
+        "both lists and the old log have the earlier stop: {history}"
+    );
 
     wait().await;
     let (show, answer) = step("idem answer").trim_end().split_once('\n').expect("two lines");

@@ -22,9 +22,14 @@ pub(super) fn of_export(cell: &str, has_decimal_comma: bool) -> Result<Decimal, 
             "is no amount; a spreadsheet may have rounded it, so use the file as it was exported".to_owned()
         );
     }
-    let is_negative = is_negative(before, after)
-        .ok_or("has more than a number, one sign, and a currency such as EUR or €")?;
     let point = if has_decimal_comma { ',' } else { '.' };
+    // After letters, as in `Rs.50`, the mark may end an abbreviation.
+    if let Some(start) = before.strip_suffix(point).filter(|it| !it.ends_with(char::is_alphabetic)) {
+        return of_export(&format!("{start}0{point}{rest}"), has_decimal_comma);
+    }
+    let is_negative = is_negative(before, after).ok_or(
+        "has more than a number, one sign, and a currency, which is a symbol or a code in capitals, such as € or EUR",
+    )?;
     let (whole, fraction) = number.split_once(point).unwrap_or((number, "0"));
     let Some(whole) = ungrouped(whole).filter(|_| is_digits(fraction)) else {
         return Err(if has_decimal_comma {
@@ -117,6 +122,8 @@ mod tests {
             ("1,00,000.00", false, "100000"),
             ("1'250.50", false, "1250.5"),
             ("+007", false, "7"),
+            (".50", false, "0.5"),
+            ("-$.50", false, "-0.5"),
             ("-0.00", false, "0"),
             ("999999999999.99999999", false, "999999999999.99999999"),
             ("2600,00 kr", true, "2600"),
@@ -139,7 +146,8 @@ mod tests {
                 "give --decimal-comma",
             ),
             (&["5.00", "1,653.75", "1,000,000"], true, "--decimal-comma asks"),
-            (&["5k", "1.2 Mio", ".50", "5.", "--5", "(5", "5.00 CR", "5 %"], false, "more than a number"),
+            (&["5k", "1.2 Mio", "Rs.50", "5.", "--5", "(5", "5.00 CR", "5 %"], false, "more than a number"),
+            (&["12.50 eur"], false, "in capitals"),
             (&["n/a", "-"], false, "is no amount"),
             (&["1000000000000"], false, "more than 12 digits"),
             (&["0.000000001"], false, "more than 8 decimals"),

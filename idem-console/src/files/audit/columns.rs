@@ -109,12 +109,17 @@ impl Columns {
         }
     }
 
-    pub(super) fn status(&self, row: &Row) -> Result<String, String> {
-        let status = self.status.iter().map(|at| row.cell(*at)).collect::<Vec<_>>().join(" / ");
-        if status.contains(char::REPLACEMENT_CHARACTER) {
-            Err(format!("the status {UNDECODED}"))
-        } else {
-            Ok(status)
+    pub(super) fn status(&self, row: &Row) -> String {
+        self.status.iter().map(|at| row.cell(*at)).collect::<Vec<_>>().join(" / ")
+    }
+
+    /// A cell that is compared must not become a finding because of its encoding. The others do no harm.
+    pub(super) fn check_decoded(&self, row: &Row, movement: Movement) -> Result<(), String> {
+        let of_payment = [&self.id].into_iter().chain(&self.key).chain(&self.amounts).chain(&self.currency);
+        let mut compared = self.status.iter().chain(of_payment.filter(|_| movement != Movement::Neither));
+        match compared.find(|at| row.cell(**at).contains(char::REPLACEMENT_CHARACTER)) {
+            Some(at) => Err(format!("its cell number {} {UNDECODED}", at + 1)),
+            None => Ok(()),
         }
     }
 
@@ -169,7 +174,7 @@ pub(super) fn currency(cell: &str) -> Result<String, String> {
     let currency = visible(cell).trim().to_uppercase();
     // Letters of full width would look like another currency.
     let is_wide = |it: char| ('！'..='～').contains(&it);
-    let is_wrong = |it: char| it.is_whitespace() || is_wide(it) || ".,-\u{fffd}".contains(it);
+    let is_wrong = |it: char| it.is_whitespace() || is_wide(it) || ".,-".contains(it);
     if currency.is_empty() || currency.len() > 12 || currency.contains(is_wrong) {
         return Err(format!("{} is no currency, such as EUR", shown(cell)));
     }

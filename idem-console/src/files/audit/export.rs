@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     Refused,
-    files::sheet::{Row, Table, UNDECODED},
+    files::sheet::{Row, Table},
     refused::refused,
     text::provider_ids::{can_be_id, is_formatted_number, is_id},
 };
@@ -44,20 +44,21 @@ pub(super) struct Export {
 
 impl Export {
     pub(super) fn read(source: impl Read, flags: &AuditFlags) -> Result<Self, BoxError> {
-        let mut table = Table::open(source, &Columns::names(flags))?;
+        let mut table = Table::open(source, flags.encoding, &Columns::names(flags))?;
         let columns = Columns::find(&table.header, flags)
             .map_err(|why| Refused::Decision(why + &table.encoding_doubt()))?;
         let mut export = Self::default();
         while let Some(row) = table.next_row()? {
             limits::check_rows(row.number, limits::EXPORT_ROWS)?;
+            let in_row = |why| Refused::Decision(format!("row {}: {why}", row.number));
             let id = columns.id(&row);
             let movement = columns.movement(&row);
             let is_footer = row.cells.len() < table.header.cells.len() && !is_id(&id);
             if movement != Movement::Neither && is_footer {
                 return Err(table.ragged(row.number).into());
             }
-            let entry = export.entry(&row, movement, &columns);
-            let entry = entry.map_err(|why| Refused::Decision(format!("row {}: {why}", row.number)))?;
+            columns.check_decoded(&row, movement).map_err(in_row)?;
+            let entry = export.entry(&row, movement, &columns).map_err(in_row)?;
             check_id(&id, &entry)?;
             export.count(&entry);
             // In a journal, the row of a refund or a fee does not say that its payment has failed.
@@ -70,7 +71,7 @@ impl Export {
     }
 
     fn entry(&mut self, row: &Row, movement: Movement, columns: &Columns) -> Result<Entry, String> {
-        let status = columns.status(row)?;
+        let status = columns.status(row);
         let read = if movement == Movement::Neither { None } else { columns.money(row)? };
         let (mut money, direction) = read.unzip();
         match (movement, &mut money, direction.flatten()) {
@@ -180,8 +181,6 @@ pub(super) fn is_rewritten(id: &str) -> bool {
 fn check_id(id: &str, entry: &Entry) -> Result<(), Refused> {
     let why = if entry.movement == Movement::Neither {
         return Ok(());
-    } else if id.contains(char::REPLACEMENT_CHARACTER) {
-        format!("its id {UNDECODED}")
     } else if is_rewritten(id) {
         REWRITTEN.to_owned()
     } else if !can_be_id(id) && entry.money.is_none() {

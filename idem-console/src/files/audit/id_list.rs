@@ -12,12 +12,14 @@ use super::{
 };
 use crate::{
     Refused,
-    files::sheet::{Row, Rows, UNDECODED},
+    files::sheet::{Encoding, Row, Rows},
     text::{
         provider_ids::{is_formatted_number, is_id, is_nothing},
         sanitize::visible,
     },
 };
+
+const UNDECODED: &str = "the text is not UTF-8; save the list as CSV in UTF-8";
 
 /// What each line of a list has.
 #[derive(Clone, Copy, PartialEq)]
@@ -63,7 +65,7 @@ pub(super) fn read(
     add: impl FnMut(Item),
 ) -> Result<Skipped, BoxError> {
     let mut list = List { add, skipped: Skipped::default(), is_above_values: true, undecided: Vec::new() };
-    for (row, filled) in Rows::open(source)?.zip(1..) {
+    for (row, filled) in Rows::open(source, Encoding::default(), &[])?.zip(1..) {
         let row = row?;
         limits::check_rows(row.number, limits::LIST_LINES)?;
         let text = text_of(&row);
@@ -107,6 +109,7 @@ impl<F: FnMut(Item)> List<F> {
             self.is_above_values = is_footer || is_header;
             match line.item {
                 _ if self.is_above_values => self.skipped.texts.push((line.number, line.text)),
+                _ if line.is_undecoded() => return Err(line.refusal(UNDECODED)),
                 Ok(item) => (self.add)(item),
                 Err(ref why) => return Err(line.refusal(why)),
             }
@@ -126,10 +129,15 @@ impl Line {
         Refused::Decision(format!("line {}: {why}", self.number))
     }
 
+    fn is_undecoded(&self) -> bool {
+        self.text.contains(char::REPLACEMENT_CHARACTER)
+    }
+
     /// Says why the list cannot be used, wherever this line stands.
     fn flaw(&self, fields: Fields, is_known: impl Fn(&str) -> bool) -> Option<String> {
-        if self.text.contains(char::REPLACEMENT_CHARACTER) {
-            return Some(format!("the text {UNDECODED}"));
+        // In a header, another encoding does no harm.
+        if self.is_undecoded() && self.text.replace(char::REPLACEMENT_CHARACTER, "x").split(' ').any(is_id) {
+            return Some(UNDECODED.to_owned());
         }
         // The number in a footer may equal a short id.
         let is_surely_id = |word: &str| is_known(word) && (word.len() > 6 || word.parse::<u32>().is_err());

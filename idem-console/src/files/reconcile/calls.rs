@@ -20,6 +20,9 @@ use crate::{
 /// The column of [our own list](export) with the version that a person has seen.
 pub(super) const VERSION: &str = "idem version";
 
+/// Stands in that column while a call may be under way. A look at the provider proves nothing then.
+pub(super) const TOO_EARLY: &str = "too early to look up: download the list again later";
+
 /// An open effect of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Call<'a> {
@@ -100,6 +103,13 @@ impl<'a> Calls<'a> {
             || self.chosen_start().is_some_and(|start| effect.starts_with(start))
     }
 
+    /// Whether the chosen name says which kind of call this is. `stripe *` fits a payment and its refund, so a
+    /// beginning does that only for a batch, which alone has several open calls.
+    pub(super) fn is_named_exactly(&self, call: Call<'_>) -> bool {
+        let is_batch = || self.case(call).is_some_and(|case| case.open().len() > 1);
+        self.chosen_effect().is_some_and(|chosen| chosen == call.effect || is_batch())
+    }
+
     /// The labels of the open effects, the most frequent first.
     pub(super) fn effects(&self) -> Vec<String> {
         let mut counts = BTreeMap::<_, usize>::new();
@@ -147,7 +157,7 @@ fn provider_keys(case: &Case, effect: &str) -> Vec<String> {
     keys.flat_map(|key| [key.hex(), key.uuid()]).collect()
 }
 
-/// The calls that can be decided now, as a file to fill in and read back.
+/// The calls in doubt, as a file to fill in and read back.
 pub(crate) fn export(cases: &[Case]) -> Result<Vec<u8>, csv::Error> {
     // Without the mark, Excel does not read UTF-8.
     let mut file = csv::Writer::from_writer(Vec::from("\u{feff}"));
@@ -169,7 +179,12 @@ pub(crate) fn export(cases: &[Case]) -> Result<Vec<u8>, csv::Error> {
         let it = escape_directions(it).replace(|it: char| it.is_control() || it.is_whitespace(), " ");
         it.split(';').map(guard).collect::<Vec<_>>().join(";")
     };
-    for case in cases.iter().filter(|case| matches!(case.choice(), Choice::Handler | Choice::Effects(_))) {
+    for case in cases {
+        let version = match case.choice() {
+            Choice::Handler | Choice::Effects(_) => case.version(),
+            Choice::TooEarly(_) => TOO_EARLY.to_owned(),
+            Choice::Nothing | Choice::Answer => continue,
+        };
         let (record, notes) = (&case.record, Notes::of(&case.record));
         for effect in case.open() {
             // A whole handler is given no provider key.
@@ -180,7 +195,7 @@ pub(crate) fn export(cases: &[Case]) -> Result<Vec<u8>, csv::Error> {
             let (reference, route) =
                 (notes.reference(&effect).unwrap_or_default(), record.route().unwrap_or_default());
             let texts = [reference, &route, &label(&effect)].map(text);
-            let rest = [utc(&record.created_at), case.version(), String::new(), String::new()];
+            let rest = [utc(&record.created_at), version.clone(), String::new(), String::new()];
             file.write_record([key, uuid].iter().chain(&texts).chain(&rest))?;
         }
     }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Refused,
-    files::sheet::{Row, Sheet, Widths, column},
+    files::sheet::{Row, Sheet, UNDECODED, Widths, column},
     text::escape::label,
 };
 
@@ -30,9 +30,15 @@ pub(super) struct Columns<'a> {
 
 /// Returns the header, and the rows below it.
 pub(super) fn table<'a>(sheet: &'a Sheet, reading: &Reading) -> Result<(&'a Row, &'a [Row]), Refused> {
-    let given = [&reading.key, &reading.status].into_iter().flatten().map(String::as_str);
-    let names: Vec<_> = given.chain(KEYS).chain(STATUSES).chain(RESULTS).chain(["reference"]).collect();
-    sheet.table(&names)
+    sheet.table(&reading.names())
+}
+
+impl Reading {
+    /// Returns the names that the header may have.
+    pub fn names(&self) -> Vec<&str> {
+        let given = [&self.key, &self.status].into_iter().flatten().map(String::as_str);
+        given.chain(KEYS).chain(STATUSES).chain(RESULTS).chain(["reference"]).collect()
+    }
 }
 
 impl<'a> Columns<'a> {
@@ -80,6 +86,7 @@ impl<'a> Columns<'a> {
             result,
             version: first_of(&[VERSION]),
         };
+        columns.check_decoded()?;
         match &reading.filter {
             Some((name, value)) if !rows.iter().any(|row| columns.is_kept(row)) => Err(sheet.refusal(
                 format!("no row has {value:?} in the column {name:?}; give the whole text of a cell"),
@@ -88,15 +95,31 @@ impl<'a> Columns<'a> {
         }
     }
 
+    /// A row that cannot be compared may be the one that contradicts another, so no row of the file decides.
+    fn check_decoded(&self) -> Result<(), Refused> {
+        let compared = [
+            ("key", self.key),
+            ("status", self.status),
+            ("filter's cell", self.filter.as_ref().map(|it| it.0)),
+        ];
+        for row in self.rows {
+            let is_undecoded = |at: usize| row.cell(at).contains(char::REPLACEMENT_CHARACTER);
+            if let Some((name, _)) = compared.iter().find(|(_, at)| at.is_some_and(is_undecoded)) {
+                return Err(Refused::Decision(format!("row {}: the {name} {UNDECODED}", row.number)));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn is_kept(&self, row: &Row) -> bool {
         self.filter.as_ref().is_none_or(|(at, value)| row.cell(*at).to_lowercase() == *value)
     }
 
     /// Whether it is known which kind of call the kept rows are about. A payment has the reference of its refund.
-    pub(super) fn has_known_kind(&self, reading: &Reading) -> bool {
+    pub(super) fn has_known_kind(&self, reading: &Reading, is_effect_named: bool) -> bool {
         let is_filtered = self.filter.as_ref().is_some_and(|(at, _)| Some(*at) != self.status);
         // Only our own list has a version.
-        self.version.is_some() || reading.effect.is_some() && (is_filtered || reading.is_of_one_kind)
+        self.version.is_some() || is_effect_named && (is_filtered || reading.is_of_one_kind)
     }
 
     /// The result that is used unless a person gives one.

@@ -2,6 +2,7 @@
 
 /// What a person says about a file. `None` leaves the choice to the names in its header.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent choices")]
 pub struct Reading {
     /// The column with provider keys, operations or references.
     pub key: Option<String>,

@@ -3,7 +3,7 @@
 use super::{
     EVERY_ROW, Meaning, Reading,
     blocked::ONLY_HAPPENED,
-    calls::Calls,
+    calls::{Calls, TOO_EARLY},
     columns::Columns,
     template::{self, Filled, is_placeholder},
 };
@@ -79,12 +79,19 @@ impl Columns<'_> {
         let is_assumed = is_pair && meaning == Meaning::Unknown;
         let fill = |result: &str| {
             let default = self.default_result();
-            template::fill(if result.is_empty() { &default } else { result }, self.header, row, self.rows)
-                .map(Some)
+            let filled = template::fill(
+                if result.is_empty() { &default } else { result },
+                self.header,
+                row,
+                self.rows,
+            )?;
+            if filled.result.contains(char::REPLACEMENT_CHARACTER) {
+                return Err(format!("the result {UNDECODED}"));
+            }
+            Ok(Some(filled))
         };
         let says = match meaning {
             _ if status.is_empty() => Err("the status is empty; fill it in to decide the call".to_owned()),
-            _ if status.contains(char::REPLACEMENT_CHARACTER) => Err(format!("the status {UNDECODED}")),
             Meaning::Happened(result) => fill(&result),
             Meaning::NotDone if self.has_result(row, &status, reading) => {
                 Err("it has a result, but is not marked as happened; correct its status, or empty the cell"
@@ -122,6 +129,11 @@ impl Columns<'_> {
         if said.says == Ok(None) && case.condition() != Condition::InDoubt {
             return Some(ONLY_HAPPENED);
         }
+        if self.version.is_some_and(|at| said.row.cell(at) == TOO_EARLY) {
+            return Some(
+                "its call could still be under way when this list was made; download a new one, and look again",
+            );
+        }
         match self.version.map(|at| case.version() == said.row.cell(at)) {
             Some(false) => Some("the operation has changed since this list was made; download a new one"),
             None if said.says == Ok(None) && case.record.token > 1 => Some(HAS_RUN_AGAIN),
@@ -134,9 +146,6 @@ pub(super) const NO_STATUS: &str = "no column has a status; choose one, or say w
 
 /// Says why a key that matches nothing may have been that of a call.
 pub(super) fn damage(key: &str, calls: &Calls<'_>) -> Option<String> {
-    if key.contains(char::REPLACEMENT_CHARACTER) {
-        return Some(format!("the key {UNDECODED}"));
-    }
     let is_number = is_formatted_number(key) && key.contains(['e', 'E']) || calls.has_with_zeros(key);
     is_number
         .then(|| "a spreadsheet has turned the key into a number; use the file as it was exported".to_owned())

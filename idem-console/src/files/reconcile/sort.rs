@@ -117,7 +117,7 @@ impl Plan {
     fn count(&mut self, status: String, meaning: &Meaning) {
         match self.statuses.iter_mut().find(|(known, ..)| *known == status) {
             Some((_, rows, _)) => *rows += 1,
-            None if status.is_empty() || status.contains(char::REPLACEMENT_CHARACTER) => {}
+            None if status.is_empty() => {}
             None => self.statuses.push((status, 1, meaning.clone())),
         }
     }

@@ -8,7 +8,7 @@ use std::{
 
 use idem_core::BoxError;
 
-use super::{HEAD, Row, text::Text};
+use super::{Encoding, HEAD, Row, text::Text};
 use crate::Refused;
 
 /// In bytes of UTF-8. It is more than a file that is read whole can decode to.
@@ -18,12 +18,12 @@ const LONGEST_ROW: usize = 64 << 20;
 pub(crate) struct Rows<R>(Parser<Text<R>>);
 
 impl<R: Read> Rows<R> {
-    /// Finds the encoding and the separator.
-    pub(crate) fn open(source: R) -> Result<Self, BoxError> {
-        let text = Text::open(source).map_err(cause)?;
-        let separator = separator_of(text.start());
-        let has_instruction = has_instruction(text.start());
-        Ok(Self(Parser::new(text, separator, has_instruction)))
+    /// Finds the separator of a file whose header may have these `names`.
+    pub(crate) fn open(source: R, encoding: Encoding, names: &[&str]) -> Result<Self, BoxError> {
+        let text = Text::open(source, encoding).map_err(cause)?;
+        let instructed = instructed(text.start());
+        let separator = instructed.unwrap_or_else(|| separator_of(text.start(), names));
+        Ok(Self(Parser::new(text, separator, instructed.is_some())))
     }
 
     pub(super) fn text(&self) -> &Text<R> {
@@ -51,26 +51,29 @@ fn cause(error: io::Error) -> BoxError {
 }
 
 /// Excel takes a first line such as `sep=;` as an instruction, and not as a row.
-fn has_instruction(text: &str) -> bool {
-    text.starts_with("sep=")
+fn instructed(text: &str) -> Option<u8> {
+    text.strip_prefix("sep=")?.bytes().next().filter(u8::is_ascii)
 }
 
-/// The right separator gives the most rows of one width.
-fn separator_of(text: &str) -> u8 {
+/// Under the right separator, a row has the most of these names. Otherwise it gives the largest table of rows with
+/// one width.
+fn separator_of(text: &str, names: &[&str]) -> u8 {
     let best = [b',', b';', b'\t', b'|'].into_iter().min_by_key(|separator| {
-        let rows = Parser::new(text.as_bytes(), *separator, has_instruction(text)).map_while(Result::ok);
-        let mut widths: HashMap<usize, usize> = HashMap::new();
-        for width in rows.take(4 * HEAD).map(|it| it.row.cells.len()).filter(|width| *width > 1) {
-            *widths.entry(width).or_default() += 1;
+        let rows = Parser::new(text.as_bytes(), *separator, false).map_while(Result::ok).take(4 * HEAD);
+        let rows: Vec<_> = rows.map(|it| it.row).filter(|row| row.cells.len() > 1).collect();
+        let mut separators: HashMap<usize, usize> = HashMap::new();
+        for row in &rows {
+            *separators.entry(row.cells.len()).or_default() += row.cells.len() - 1;
         }
-        Reverse(widths.into_iter().map(|(width, rows)| (rows, width)).max())
+        let known = rows.iter().take(HEAD).map(|row| row.named(names)).max();
+        Reverse((known, separators.into_values().max()))
     });
     best.unwrap_or(b',')
 }
 
 struct Parsed {
     row: Row,
-    /// Why the row may have run over the rows after it.
+    /// Why the row may have run over the rows after it, or its cells may have moved.
     flaw: Option<&'static str>,
 }
 
@@ -132,6 +135,10 @@ impl<R: Read> Parser<R> {
         let empty_lines = bytes.iter().take_while(|it| **it == b'\n').count();
         let has_several_lines = self.record.as_slice().contains('\n');
         let flaw = has_several_lines.then(|| flaw_of(bytes, self.separator)).flatten();
+        let is_cut = |cell: &str| cell.starts_with(" \"") && cell.matches('"').count() == 1;
+        let flaw = flaw.or(self.record.iter().any(is_cut).then_some(
+            "has a blank before a quoted cell with a separator in it; save the file without those blanks",
+        ));
         let is_instruction = std::mem::take(&mut self.has_instruction);
         let number = raw.last_row + empty_lines + usize::from(!is_instruction);
         raw.start += length;
@@ -156,7 +163,14 @@ fn io_error(error: csv::Error) -> io::Error {
 
 /// Exports write `="007"` so that a spreadsheet keeps the zeros.
 fn plain(cell: &str) -> String {
+    // After a blank, the parser takes quotes for text.
+    let is_after_blank = cell.starts_with(' ');
     let cell = cell.trim();
+    if let Some(quoted) =
+        cell.strip_prefix('"').and_then(|it| it.strip_suffix('"')).filter(|_| is_after_blank)
+    {
+        return quoted.replace("\"\"", "\"").trim().to_owned();
+    }
     cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"')).unwrap_or(cell).to_owned()
 }
 
@@ -192,7 +206,8 @@ mod tests {
 
     #[test]
     fn a_quote_without_an_end_is_refused_in_an_endless_file() {
-        let mut rows = Rows::open(b"id,note\n1,\"".chain(io::repeat(b'a'))).unwrap();
+        let mut rows =
+            Rows::open(b"id,note\n1,\"".chain(io::repeat(b'a')), Encoding::default(), &[]).unwrap();
         let error = rows.find_map(Result::err).unwrap();
         assert!(
             error.is::<Refused>() && error.to_string().starts_with("row 2 has more than 64 MiB"),

@@ -7,7 +7,7 @@ use std::{
 
 use idem_core::BoxError;
 
-use super::{HEAD, Row, Rows, Widths, split_at_header, widths::usual};
+use super::{Encoding, HEAD, Row, Rows, Widths, split_at_header, widths::usual};
 use crate::{Refused, text::sanitize::visible};
 
 pub(crate) struct Table<R> {
@@ -26,8 +26,8 @@ struct Seen {
 
 impl<R: Read> Table<R> {
     /// Finds the header, which is the first full row with the most of these names.
-    pub(crate) fn open(source: R, names: &[&str]) -> Result<Self, BoxError> {
-        let mut rows = Rows::open(source)?;
+    pub(crate) fn open(source: R, encoding: Encoding, names: &[&str]) -> Result<Self, BoxError> {
+        let mut rows = Rows::open(source, encoding, names)?;
         let head = rows.by_ref().take(HEAD).collect::<Result<Vec<_>, _>>()?;
         let (header, below) = split_at_header(&head, names)?;
         Ok(Self {

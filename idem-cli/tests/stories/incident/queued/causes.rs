@@ -41,10 +41,14 @@ async fn dead_letters_that_differ_in_an_id_are_one_group_except_in_json(incident
 
     let page = shop.shows("/letters", None, &[cause]).await;
     let [one, all, _, _] = posted_ids(&page)[..] else { panic!("{page}") };
-    shop.shows("/letters", Some(&format!("action=one&ids={one}&confirmed=yes")), &["1 dead letter will"])
-        .await;
+    shop.shows(
+        "/letters",
+        Some(&format!("action=one&ids={one}&why=x&confirmed=yes")),
+        &["1 dead letter will"],
+    )
+    .await;
     let question = shop.shows("/letters", Some(&format!("action=all&ids={all}")), &["Retry 11 jobs?"]).await;
-    let form = format!("action=all&ids={}&confirmed=yes", posted_ids(&question)[0]);
+    let form = format!("action=all&ids={}&why=x&confirmed=yes", posted_ids(&question)[0]);
     shop.shows("/letters", Some(&form), &["11 dead letters will", "503 Too Many"]).await;
     shop.shows("/letters", Some(&format!("action=all&ids={all}")), &["no dead letters any more"]).await;
 }

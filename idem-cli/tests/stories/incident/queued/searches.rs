@@ -57,7 +57,7 @@ async fn a_part_of_a_key_finds_jobs_and_never_selects_one(incident: Incident) {
     incident.tells(&["show", "sub_1"], 4, &[]).await;
     incident.tells(&["jobs", "cancel", "sub_1", "--yes"], 4, &[]).await;
     incident.tells(&["jobs", "cancel", "sub_1", "--name=renewal", "--yes"], 4, &[]).await;
-    shop.shows("/job/sub_1", Some("action=cancel&confirmed=yes"), &["Not found"]).await;
+    shop.shows("/job/sub_1", Some("action=cancel&confirmed=yes"), &["Nothing was written"]).await;
     assert_eq!(incident.jobs(&[], "id").await.len(), 3);
 }
 

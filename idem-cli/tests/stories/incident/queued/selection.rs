@@ -146,7 +146,7 @@ async fn due_before_selects_by_the_time_of_a_job_and_not_by_its_next_try(inciden
         assert_eq!(incident.jobs(&["--due-before", &time, "--reveal"], "key").await, keys, "{time}");
     }
     for wrong in
-        ["2100-01-01", "2100-01-01T09:00:00", "2100-01-01T09:00:00+25:00", "2100-01-01T09:00:00.5+01:00Z", ""]
+        ["2100-01-01", "2100-01-01T09:00:00", "2100-01-01T09:00:00+26:00", "2100-01-01T09:00:00.5+01:00Z", ""]
     {
         incident.tells(&["jobs", "--due-before", wrong], 2, &["zone"]).await;
     }
