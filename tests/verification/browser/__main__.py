@@ -211,7 +211,6 @@ def settle_the_incident(it: Browser, export: Path) -> None:
     it.click("Preview the file")
     it.see("decides 0 of 53", 'say what the status "paid" means', "matches row 3", picture="file")
     it.choose("Meaning of paid", "happened")
-    it.press('//summary[contains(., "other choices")]')
     it.choose("These rows are about", "charge")
     it.click("Update the preview")
     it.see("decides 50 of 53", '"ch_1"', "3 without a row", picture="file-preview")
