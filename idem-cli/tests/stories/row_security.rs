@@ -126,3 +126,16 @@ async fn a_policy_for_the_role_keeps_every_result_and_adds_a_warning() {
         it.sql("DROP POLICY reads ON idempotency_key").await;
     }
 }
+
+#[tokio::test]
+async fn a_policy_that_shows_nothing_gives_no_all_clear() {
+    let it = Monitored::start().await;
+    it.sql(
+        "ALTER TABLE idempotency_key ENABLE ROW LEVEL SECURITY;
+         CREATE POLICY tenants ON idempotency_key USING (scope = current_setting('app.tenant', true))",
+    )
+    .await;
+    for text in [idem(&it.url, &[]).await.text, it.first_page().await] {
+        assert!(text.contains("may hide rows") && !text.contains(ALL_CLEAR), "{text}");
+    }
+}
