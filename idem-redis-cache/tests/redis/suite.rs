@@ -49,6 +49,17 @@ async fn cases_of<H: Harness>(state: usize) {
     }
 }
 
+/// Above, most of these cases meet a Redis that gives few hints.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_behind_hints_passes_under_stress() {
+    for case in cases().iter().filter(|case| case.group == "stress") {
+        tokio::join!(
+            run_case::<Layered<Memory, Healthy>>(case.name),
+            run_case::<Layered<Postgres, Healthy>>(case.name)
+        );
+    }
+}
+
 mod memory_behind_hints {
     idem_conformance::lifecycle!(super::Layered<super::Memory, super::Healthy>);
 }
