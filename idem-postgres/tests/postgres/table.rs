@@ -29,7 +29,7 @@ async fn many_processes_may_migrate_at_once_and_again() {
         .fetch_one(store.pool())
         .await
         .unwrap();
-    assert_eq!(applied, 3, "each migration once");
+    assert_eq!(applied, 4, "each migration once");
 }
 
 #[tokio::test]
@@ -68,7 +68,7 @@ async fn the_third_migration_drops_only_our_checks_and_does_not_wait_for_a_backu
     rig.sql(checks(&table)).await;
     rig.sql(format!(
         "ALTER TABLE {table} ADD CHECK (scope <> key), ADD CHECK (key <> 'x'), ADD CONSTRAINT my_check CHECK (true);
-         DELETE FROM {table}_migration WHERE version = 3"
+         DELETE FROM {table}_migration WHERE version >= 3"
     ))
     .await;
 
