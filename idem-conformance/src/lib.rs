@@ -90,6 +90,7 @@ pub mod benchmark;
 )]
 mod cases;
 mod fault;
+mod guard;
 mod harness;
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod inbox;

@@ -19,9 +19,9 @@ use search::{Closest, Seen, Verdict, search};
 use crate::{
     Harness, Tally,
     bench::{Bench, OVERLAP},
+    guard::{guarded, runtime},
     judge::Window,
     seed,
-    suite::{guarded, runtime},
     trail::Trail,
 };
 

@@ -1,8 +1,6 @@
 //! Runs the cases: one by its name, or all as tests.
 
 use std::{
-    any::Any,
-    panic::AssertUnwindSafe,
     sync::{
         Arc,
         mpsc::{self, RecvTimeoutError},
@@ -11,13 +9,13 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt, future::BoxFuture};
-use tokio::runtime::{Builder, Runtime};
+use futures_util::future::BoxFuture;
 
 use crate::{
     Case, Harness,
-    bench::{Bench, PATIENCE},
-    trail::{TRAIL, Trail},
+    bench::Bench,
+    guard::{guarded, runtime},
+    trail::Trail,
 };
 
 /// A case that takes longer than this says where it is.
@@ -71,32 +69,10 @@ pub(crate) async fn judge(name: &str, promise: &str, trial: BoxFuture<'_, ()>) {
     }
 }
 
-/// Runs a case, a walk or a history. The error is the message of its panic, or says that it is stuck.
-pub(crate) async fn guarded<T>(trail: &Arc<Trail>, trial: impl Future<Output = T>) -> Result<T, String> {
-    let trial = TRAIL.scope(Arc::clone(trail), trial);
-    match tokio::time::timeout(PATIENCE, AssertUnwindSafe(trial).catch_unwind()).await {
-        Ok(ended) => {
-            ended.map_err(|panic| message(&*panic).unwrap_or("a panic without a message").to_owned())
-        }
-        Err(_) => Err(format!("not answered within {PATIENCE:?}")),
-    }
-}
-
-/// The message of a panic.
-pub(crate) fn message(panic: &(dyn Any + Send)) -> Option<&str> {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied())
-}
-
 /// Runs one case in a runtime of its own. [`suite!`](crate::suite!) calls it in each test.
 #[doc(hidden)]
 pub fn run_alone(case: impl Future<Output = ()>) {
     runtime().block_on(case);
-}
-
-#[expect(clippy::expect_used, reason = "a test that gets no runtime fails")]
-pub(crate) fn runtime() -> Runtime {
-    Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime")
 }
 
 /// Makes the list of cases, the function that runs one of them, and the macro that makes a test of each. `$d` is a dollar sign.

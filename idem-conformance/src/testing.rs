@@ -146,7 +146,7 @@ async fn play<H: Harness>(
     let verdict = match AssertUnwindSafe(Box::pin(test(&trial))).catch_unwind().await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(format!("the test returned an error: {error}")),
-        Err(panic) => Some(crate::suite::message(&*panic).unwrap_or("the test panicked").to_owned()),
+        Err(panic) => Some(crate::guard::message(&*panic).unwrap_or("the test panicked").to_owned()),
     };
     // This also follows a failed assertion, since it may find the cause. The stage keeps what it finds.
     let checked = AssertUnwindSafe(Box::pin(trial.check_jobs())).catch_unwind().await;

@@ -15,8 +15,8 @@ use super::{Difference, act::ActOnHandle, draw::ModelWalk, model::Model};
 use crate::{
     Harness, Tally,
     bench::Bench,
+    guard::{guarded, runtime},
     seed,
-    suite::{guarded, runtime},
     trail::Trail,
 };
 

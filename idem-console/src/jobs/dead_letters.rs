@@ -15,7 +15,6 @@ use idem_core::{
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::JobAction;
 use crate::{
     Desk, Refused,
     desk::{job_names::JobNames, search_result::Found},
@@ -210,13 +209,13 @@ impl Desk {
             tracing::warn!(message_id = %id, "a job {SKIPPED}");
         }
         ids.retain(|id| !forgotten.contains(id));
-        self.change_letters(JobAction::Retry, &ids, decided).await
+        self.change_letters(Change::Retry, &ids, decided).await
     }
 
     /// Writes an entry to the log for each topic, since a store only tells how many letters it has changed.
     async fn change_letters(
         &self,
-        action: JobAction,
+        change: Change,
         ids: &[MessageId],
         decided: &Decided,
     ) -> Result<u64, Refused> {
@@ -229,23 +228,16 @@ impl Desk {
         let mut all = 0;
         for (topic, ids) in &by_topic {
             for ids in ids.chunks(CHANGED) {
-                let changed = match action {
-                    JobAction::Retry => self.store.retry_dead_letters(ids).await?,
-                    JobAction::Cancel | JobAction::Discard => self.store.discard_dead_letters(ids).await?,
+                let (action, changed) = match change {
+                    Change::Retry => ("retried", self.store.retry_dead_letters(ids).await?),
+                    Change::Discard => ("discarded", self.store.discard_dead_letters(ids).await?),
                 };
                 if changed > 0 {
                     let subject = letters_in_words(changed, *topic, ids);
-                    LogEntry::new(action.participle(), subject, decided.clone())
-                        .write(self.store.records())
-                        .await;
+                    LogEntry::new(action, subject, decided.clone()).write(self.store.records()).await;
                 }
                 if changed == ids.len() as u64 {
-                    tracing::info!(
-                        by = decided.by(),
-                        action = action.participle(),
-                        ?ids,
-                        "a person has changed dead letters"
-                    );
+                    tracing::info!(by = decided.by(), action, ?ids, "a person has changed dead letters");
                 }
                 all += changed;
             }
@@ -279,8 +271,14 @@ impl Desk {
     /// # Errors
     /// `Decision` if an id is no UUID. `Store`.
     pub async fn discard(&self, ids: &[String], decided: &Decided) -> Result<u64, Refused> {
-        self.change_letters(JobAction::Discard, &message_ids(ids)?, decided).await
+        self.change_letters(Change::Discard, &message_ids(ids)?, decided).await
     }
+}
+
+#[derive(Clone, Copy)]
+enum Change {
+    Retry,
+    Discard,
 }
 
 /// Says what has changed among these messages.

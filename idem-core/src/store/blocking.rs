@@ -5,7 +5,7 @@
 //! then free the lock. A lock that the future holds is freed when the future is dropped, while its write still
 //! runs and may overwrite a later one. `docs/guides/store.md` has an example.
 //!
-//! [`ClaimRequest`] and [`Claim`] are not `Clone`, so [`claim`] and [`write`] lend them to the closure. Clone
+//! [`ClaimRequest`] and [`Claim`] are not `Clone`, so [`claim`] and [`write()`] lend them to the closure. Clone
 //! all other arguments, and pass them to [`run`].
 
 use tokio::task::spawn_blocking;

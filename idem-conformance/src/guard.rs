@@ -1,0 +1,33 @@
+//! Runs a trial of a store, which may panic or hang.
+
+use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
+
+use futures_util::FutureExt as _;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::{
+    bench::PATIENCE,
+    trail::{TRAIL, Trail},
+};
+
+/// Runs a case, a walk or a history. The error is the message of its panic, or says that it is stuck.
+pub(crate) async fn guarded<T>(trail: &Arc<Trail>, trial: impl Future<Output = T>) -> Result<T, String> {
+    let trial = TRAIL.scope(Arc::clone(trail), trial);
+    match tokio::time::timeout(PATIENCE, AssertUnwindSafe(trial).catch_unwind()).await {
+        Ok(ended) => {
+            ended.map_err(|panic| message(&*panic).unwrap_or("a panic without a message").to_owned())
+        }
+        Err(_) => Err(format!("not answered within {PATIENCE:?}")),
+    }
+}
+
+/// The message of a panic.
+pub(crate) fn message(panic: &(dyn Any + Send)) -> Option<&str> {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied())
+}
+
+#[expect(clippy::expect_used, reason = "a test that gets no runtime fails")]
+pub(crate) fn runtime() -> Runtime {
+    Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime")
+}
