@@ -45,7 +45,7 @@ async fn buy(mut op: Operation, State(app): State<App>, Json(item): Json<String>
 }
 
 /// A server's `main` calls this function too, with its own engine and provider. It also installs a log and
-/// checks its store, as in `charge.rs`.
+/// checks its store, as the README's server does.
 fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
     let mut service = Service::new(&engine, &app.store, app.clone());
     let idem = Idempotency::for_account::<Account>(engine);
