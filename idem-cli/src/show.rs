@@ -9,6 +9,7 @@ use idem_console::{
     __command::{BLOCKED_ADVICE, JobLine},
     Case, Choice, Condition, Desk, Details, Note, Refused, Report, utc,
 };
+use idem_core::store::__private::{Point, PointName};
 use serde::Serialize;
 
 use crate::{
@@ -185,16 +186,17 @@ fn owed_voids(text: &mut String, case: &Case, report: &Report) -> fmt::Result {
 
 /// Says what the name of the recovery point tells about a journal that cannot be opened.
 fn sealed_effect(text: &mut String, case: &Case) -> fmt::Result {
-    let name = case.record.point.as_ref().map_or("settled", |point| point.name());
-    let name = name.strip_prefix("idem:blocked ").unwrap_or(name);
-    let name = name.strip_prefix("idem:stopped ").unwrap_or(name);
-    // A repeatable handler sends a provider key of its own.
-    if name == "settled" || case.record.is_repeatable() {
-        return writeln!(
-            text,
-            "  Its effects are not known. Some may be done, so search by order, amount and time."
-        );
-    }
+    let point = case.record.point.as_ref().map(|it| PointName::of(it).point);
+    let name = match &point {
+        Some(Point::Effect(name)) => name,
+        // A repeatable handler sends a provider key of its own.
+        None | Some(Point::Settled | Point::Repeatable | Point::Answered) => {
+            return writeln!(
+                text,
+                "  Its effects are not known. Some may be done, so search by order, amount and time."
+            );
+        }
+    };
     writeln!(text, "  Its first open or its last effect is {}. Others may be done too.", line(name))?;
     let key = provider_key(case, name);
     writeln!(text, "  If your code sent the idempotency key, it was {key}")?;

@@ -23,7 +23,7 @@ pub use crate::store::state::decision::{Decided, Decision, LoggedDecision};
 use crate::{
     KeyId, KeyStore, Scope,
     error::StoreError,
-    journal::{BLOCKED, STOPPED},
+    journal::{Hold, PointName},
     store::{OperationId, Record, request::SEALED},
 };
 use copy::{Row, Table};
@@ -228,15 +228,18 @@ impl Stuck {
     /// result. [`Notes::failure`] says why. The next request still runs the handler, so a deploy can help.
     /// A [stopped](Self::is_stopped) operation is blocked too.
     pub fn is_blocked(&self) -> bool {
-        !self.in_doubt && self.point.as_ref().is_some_and(|point| point.starts_with(BLOCKED))
+        !self.in_doubt && self.name().is_some_and(|name| name.hold >= Hold::Blocked)
     }
 
     /// Returns whether no worker runs the operation until [`retry`] is called: a worker has reached one of
     /// [its limits](crate::worker::Worker#limits), or an operator has called [`stop`]. Its client can still
     /// finish it.
     pub fn is_stopped(&self) -> bool {
-        let name = self.point.as_ref().and_then(|point| point.strip_prefix(BLOCKED));
-        name.is_some_and(|name| name.starts_with(STOPPED))
+        self.name().is_some_and(|name| name.hold == Hold::Stopped)
+    }
+
+    pub(crate) fn name(&self) -> Option<PointName> {
+        self.point.as_deref().map(PointName::parse)
     }
 
     /// Sorts a list, and keeps at most `limit` operations of each kind. For stores: a kind is `in_doubt`,

@@ -9,7 +9,7 @@ use std::{
 use idem_core::{
     admin::{Notes, Recorded, Stuck},
     outbox::Depth,
-    store::Record,
+    store::{__private::PointName, Record},
 };
 use serde::Serialize;
 use tracing::warn;
@@ -159,8 +159,7 @@ impl Desk {
         let effects = record.and_then(|record| Recorded::of(record).ok()).unwrap_or_default();
         let open = effects.iter().find(|effect| effect.result.is_none());
         let reference = |effect: &Recorded| notes.as_ref()?.reference(&effect.name).map(ToOwned::to_owned);
-        let point = stuck.point.as_deref().map(|it| it.strip_prefix("idem:blocked ").unwrap_or(it));
-        let point = point.map(|it| it.strip_prefix("idem:stopped ").unwrap_or(it).to_owned());
+        let point = stuck.point.as_deref().map(|it| PointName::parse(it).point.as_str().to_owned());
         let route = stuck.route.as_deref().map(|it| it.strip_prefix("idem:sealed ").unwrap_or(it).to_owned());
         Listed {
             blocked: stuck.is_blocked(),

@@ -2,7 +2,10 @@
 
 use std::{slice, time::SystemTime};
 
-use idem_core::admin::{LogEntry, LogFilter, Notes, copy::StoredMessage};
+use idem_core::{
+    admin::{LogEntry, LogFilter, Notes, copy::StoredMessage},
+    store::__private::PointName,
+};
 
 use crate::{
     Case, Condition, Desk, Refused,
@@ -69,7 +72,8 @@ impl Desk {
             && record
                 .point
                 .as_ref()
-                .is_some_and(|point| ["idem:repeatable", "idem:answered"].contains(&point.name()))
+                .and_then(|it| PointName::of(it).unheld())
+                .is_some_and(|it| it.is_repeatable())
             && case.condition() == Condition::Free;
         let began = event(case.began_at(), "began");
         // A cancellation writes a record for work that has never begun.

@@ -8,7 +8,7 @@ use crate::{
     Policy,
     admin::Decision,
     error::Invalid,
-    journal::{Entry, Journal, MAX_RESULT, SETTLED, value::encode},
+    journal::{Entry, Journal, MAX_RESULT, Point, value::encode},
     store::{Record, RecoveryPoint},
     values::provider_key::ProviderKey,
     verdict::Reached,
@@ -182,7 +182,7 @@ impl<'a> Doubt<'a> {
             ..=RecoveryPoint::MAX_DATA => RecoveryPoint::MAX_DATA.max(before + MAX_RESULT),
             _ => RecoveryPoint::MAX_LONG_DATA,
         };
-        let point = self.journal.point(SETTLED).ok().filter(|point| point.data().len() <= max_bytes);
+        let point = self.journal.point(Point::Settled).ok().filter(|point| point.data().len() <= max_bytes);
         point
             .map(Decision::Resume)
             .ok_or_else(|| Invalid::new("results", format!("at most {max_bytes} bytes in total")))

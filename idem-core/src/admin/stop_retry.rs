@@ -10,7 +10,7 @@ use crate::{
     Error,
     error::ErrorKind,
     fingerprint::Fingerprints,
-    journal::{Journal, Open, OperatorCommand, repeatable_name},
+    journal::{Journal, Open, OperatorCommand, Point, PointName},
     store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, State},
 };
 
@@ -85,7 +85,7 @@ async fn apply_command(store: &dyn Admin, seen: &Record, stop: bool, text: Strin
         journal.resume(None);
         let at = if stop { 0 } else { unix_seconds(store_time(store).await?.ok_or_else(busy)?) };
         journal.tries = journal.tries.after(OperatorCommand { stop, text, at });
-        let point = journal.point(&journal.last_name())?.with_doubt(true);
+        let point = journal.point(journal.last_point())?.with_doubt(true);
         let decided = Decided::new("idem", "only to note a stop or a retry; it stays in doubt")?;
         return Ok(store.resolve(&record, &Decision::Resume(point), &decided, seen.retention()).await?);
     }
@@ -123,8 +123,8 @@ async fn write_command(store: &dyn Admin, claim: &Claim, command: OperatorComman
     journal.tries = journal.tries.after(command);
     let repeat = if journal.open() == Some(Open::Never) { Repeat::Never } else { journal.repeat() };
     // The record of a repeatable handler expires only under its name.
-    let of_repeatable = claim.point().and_then(|point| repeatable_name(point.name()));
-    let name = of_repeatable.map_or_else(|| journal.last_name(), str::to_owned);
-    store.checkpoint(claim, &journal.point(&name)?, repeat).await?;
+    let of_repeatable = claim.point().map(|it| PointName::of(it).point).filter(Point::is_repeatable);
+    let point = of_repeatable.unwrap_or_else(|| journal.last_point());
+    store.checkpoint(claim, &journal.point(point)?, repeat).await?;
     Ok(store.renew(claim, Duration::ZERO).await?)
 }

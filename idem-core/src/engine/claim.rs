@@ -22,9 +22,10 @@ use crate::{
     event,
     journal::Journal,
     run::{
-        Claimed, ListedOperation, Run,
+        Claimed, Run,
         cancel_safety::shield,
         claimed_start_record::ClaimedStartRecord,
+        kind::{ListedOperation, StartedBy},
         store_wait::Stall,
         unsynced_claim::SyncedHandlers,
         write_retry::{catch_panic, claim_until_known},
@@ -177,11 +178,15 @@ impl<E: Send + 'static> Unclaimed<E> {
         if let Some(crashed_runs) = listed.as_ref().and_then(|listed| listed.crashed_runs) {
             journal.tries.crashed_runs = journal.tries.crashed_runs.min(crashed_runs);
         }
-        let is_queued = crash_lock.is_some();
+        let started_by = match listed {
+            Some(listed) => StartedBy::Worker(listed),
+            None if crash_lock.is_some() => StartedBy::Relay,
+            None => StartedBy::Client,
+        };
         // The origin does not tell, since a claim whose reply was lost may have begun the operation too.
         let unsynced_claim = (!request.needs_sync && claim.fence().token == 1).then_some(synced_handlers);
-        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued, unsynced_claim };
-        let run = Run::new(claimed, journal, start_record, engine_id, listed);
+        let claimed = Claimed { store, policy, request, claim, sent, permit, started_by, unsynced_claim };
+        let run = Run::new(claimed, journal, start_record, engine_id);
         let task = RunTask { run, admission, read, resent, is_restored, crash_lock, work };
         Ok(ClaimResult::Running(RunHandle::spawn(task, group)))
     }

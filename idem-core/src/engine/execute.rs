@@ -143,8 +143,8 @@ async fn count_crash_in_advance(run: &Run) -> Result<bool, Error> {
     }
     progress.journal.tries.crashed_runs += 1;
     progress.journal.tries.has_returned = false;
-    let name = progress.journal.last_name();
-    run.commit_journal(&mut progress, &name).await.map(|()| true)
+    let point = progress.journal.last_point();
+    run.commit_journal(&mut progress, point).await.map(|()| true)
 }
 
 /// Takes back the crash that was counted in advance. A process that stops cleanly may exit during a call that
@@ -153,8 +153,8 @@ async fn withdraw_crash_count(run: Arc<Run>) {
     let Ok(mut progress) = run.lock_running().await else { return };
     progress.journal.tries.crashed_runs =
         progress.journal.tries.crashed_runs.min(crashed_runs_after(&run.facts(&progress)));
-    let name = progress.journal.last_name();
-    let _ = run.commit_journal(&mut progress, &name).await;
+    let point = progress.journal.last_point();
+    let _ = run.commit_journal(&mut progress, point).await;
 }
 
 /// Ends a run whose work has not started, and returns `answer`.

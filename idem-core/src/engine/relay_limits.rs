@@ -92,6 +92,6 @@ pub(super) async fn admit_job_run(
         progress.journal.tries.crashed_runs += 1;
     }
     progress.journal.tries.has_returned = false;
-    let name = progress.journal.last_name();
-    run.commit_journal(&mut progress, &name).await.map(|()| true)
+    let point = progress.journal.last_point();
+    run.commit_journal(&mut progress, point).await.map(|()| true)
 }

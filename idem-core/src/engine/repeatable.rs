@@ -5,7 +5,7 @@ use std::{
     convert::Infallible,
     future::pending,
     panic::{AssertUnwindSafe, resume_unwind},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     thread,
 };
 
@@ -13,7 +13,7 @@ use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
 use super::{Answer, Ending, Prepared, Reported, RunError, prepared::WorkKind};
-use crate::{Operation, event::Failure};
+use crate::{Operation, event::Failure, run::kind::RunKind};
 
 const DROPPED: &str = "the handler was dropped with its request, so its work may be half done";
 
@@ -63,7 +63,7 @@ async fn wait_for_caller<E>(operation: Operation, start: oneshot::Sender<Start<E
     };
     let mut reported = returned.unwrap_or_else(|panic| resume_unwind(panic))?;
     if matches!(reported.ending, Ending::NotKept { .. }) {
-        run.is_answered.store(true, Ordering::Relaxed);
+        run.set_kind(RunKind::Answered);
         reported.ending = Ending::Unfinished;
     }
     Ok(reported)

@@ -10,7 +10,10 @@ use crate::{
     admission::Permit,
     error::{ErrorKind, StoreErrorKind},
     journal::Journal,
-    run::{Claimed, Run, claimed_start_record::ClaimedStartRecord, write_retry::claim_until_known},
+    run::{
+        Claimed, Run, claimed_start_record::ClaimedStartRecord, kind::StartedBy,
+        write_retry::claim_until_known,
+    },
     store::{ClaimOutcome, ClaimRequest},
     verdict::{Facts, end_without_work},
 };
@@ -44,9 +47,17 @@ pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, poli
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let is_claim_late = read.is_ok();
         let journal = read.unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
-        let claimed =
-            Claimed { store, policy, request, claim, sent, permit, is_queued: false, unsynced_claim: None };
-        let run = Run::new(claimed, journal, start_record, 0, None);
+        let claimed = Claimed {
+            store,
+            policy,
+            request,
+            claim,
+            sent,
+            permit,
+            started_by: StartedBy::Client,
+            unsynced_claim: None,
+        };
+        let run = Run::new(claimed, journal, start_record, 0);
         let mut progress = run.lock().await;
         let end = end_without_work(&Facts { is_claim_late, ..run.facts(&progress) });
         let _ = run.end(&mut progress, end, None).await;

@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    Entry, FindingNote, Journal, MAX_EFFECTS, MAX_RESULT, Open, Tries, encrypted, entry::is_default, void,
+    Entry, FindingNote, Hold, Journal, MAX_EFFECTS, MAX_RESULT, Open, Point, PointName, Tries, encrypted,
+    entry::is_default, void,
 };
 use crate::{
     Error,
@@ -30,10 +31,6 @@ use crate::{
     },
 };
 
-/// Precedes the name of the recovery point of a blocked operation, so that a list of names shows it.
-pub(crate) const BLOCKED: &str = "idem:blocked ";
-/// Follows [`BLOCKED`] if no worker runs the operation.
-pub(crate) const STOPPED: &str = "idem:stopped ";
 /// How a journal begins in which a provider key may have been renewed.
 pub(crate) const VERSION_4: &[u8] = b"{\"v\":4,";
 /// Precedes the notes, which are stored as the name of a blank entry: readers of version 1 refuse unknown
@@ -167,18 +164,18 @@ impl Journal {
 
     /// Returns the next checkpoint. It has the name of the first open effect, so that a worker can tell which
     /// provider to ask.
-    pub(crate) fn point(&mut self, name: &str) -> Result<RecoveryPoint, Error> {
+    pub(crate) fn point(&mut self, point: Point) -> Result<RecoveryPoint, Error> {
         self.checkpoint += 1;
-        let mut name = self
-            .open_names()
-            .chain(self.pending_voids.iter().map(String::as_str))
-            .next()
-            .unwrap_or(name)
-            .to_owned();
-        let is_left = self.tries.is_left_to_person || self.tries.is_stopped();
-        if is_left || (self.failure.is_some() && self.open() != Some(Open::Never)) {
-            name.insert_str(0, if is_left { STOPPED } else { "" });
-            name.insert_str(0, BLOCKED);
+        let first_open = self.open_names().chain(self.pending_voids.iter().map(String::as_str)).next();
+        let hold = if self.tries.is_left_to_person || self.tries.is_stopped() {
+            Hold::Stopped
+        } else if self.failure.is_some() && self.open() != Some(Open::Never) {
+            Hold::Blocked
+        } else {
+            Hold::None
+        };
+        let mut name = PointName { hold, point: first_open.map_or(point, Point::effect) }.to_string();
+        if hold != Hold::None {
             name.truncate(name.floor_char_boundary(RecoveryPoint::MAX_NAME));
         }
         let data = self.notes().and_then(|notes| self.after_frozen(self.effects.iter().chain(&notes)));
@@ -271,7 +268,7 @@ mod tests {
             let point = RecoveryPoint::new(1, "a", data.to_vec()).expect("small");
             let Ok(mut journal) = Journal::decode(1, Some(&point)) else { return false };
             journal.freeze();
-            let Ok(point) = journal.point("a") else { return false };
+            let Ok(point) = journal.point(Point::effect("a")) else { return false };
             let again = Journal::decode(2, Some(&point)).expect("what was written decodes");
             assert!(again.recorded().eq(journal.recorded()) && again.open() == journal.open());
             true

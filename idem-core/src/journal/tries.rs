@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Journal, Open, entry::is_default};
+use super::{Journal, Open, Point, entry::is_default};
 use crate::verdict::{BLOCKED_FROM_FINDING, MAX_CRASHED_RUNS, MAX_NOT_DONE_FINDINGS, WorkerLimit};
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -105,10 +105,10 @@ impl Journal {
         format!("{LEFT}{why}")
     }
 
-    /// Returns the name for a checkpoint that adds no entry. Without the keyring, an operator sees only this
+    /// Returns the point for a checkpoint that adds no entry. Without the keyring, an operator sees only its
     /// name.
-    pub(crate) fn last_name(&self) -> String {
-        self.recorded().last().map_or("settled", |(name, _)| name).to_owned()
+    pub(crate) fn last_point(&self) -> Point {
+        self.recorded().last().map_or(Point::Settled, |(name, _)| Point::effect(name))
     }
 
     /// Forbids a repeat of the open effects, whatever the record says about their window.

@@ -6,6 +6,7 @@ use super::{Progress, Run};
 use crate::{
     Error,
     error::{ErrorKind, StoreErrorKind},
+    journal::Point,
     store::{RecoveryPoint, Repeat},
 };
 
@@ -16,7 +17,7 @@ impl Run {
             return Ok(());
         }
         let results = progress.journal.has_unconfirmed_result();
-        let Err(error) = self.commit_journal(progress, "settled").await else { return Ok(()) };
+        let Err(error) = self.commit_journal(progress, Point::Settled).await else { return Ok(()) };
         if !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unknown) {
             return Err(error);
         }
@@ -33,8 +34,8 @@ impl Run {
 
     /// Commits a checkpoint that confirms results and removes the start records of effects that were not
     /// called. Earlier checkpoints that arrive late cannot overwrite this one, because its number is higher.
-    pub(crate) async fn commit_journal(&self, progress: &mut Progress, name: &str) -> Result<(), Error> {
-        self.write_journal(progress, name, true).await
+    pub(crate) async fn commit_journal(&self, progress: &mut Progress, point: Point) -> Result<(), Error> {
+        self.write_journal(progress, point, true).await
     }
 
     /// Like [`commit_journal`](Self::commit_journal). Without `needs_sync`, the store may leave the write to
@@ -42,11 +43,11 @@ impl Run {
     pub(super) async fn write_journal(
         &self,
         progress: &mut Progress,
-        name: &str,
+        point: Point,
         needs_sync: bool,
     ) -> Result<(), Error> {
         let mut journal_copy = progress.journal.without_uncalled();
-        let point = journal_copy.point(name)?.with_sync(needs_sync);
+        let point = journal_copy.point(point)?.with_sync(needs_sync);
         debug_assert!(
             journal_copy.open().is_none() || journal_copy.repeat() != Repeat::Always,
             "a checkpoint does not lift the limit of an open effect"

@@ -8,7 +8,7 @@ use super::{Progress, Run};
 use crate::{
     Error,
     error::StoreError,
-    journal::{HANDLER, Journal, Open, REPEATABLE},
+    journal::{HANDLER, Journal, Open, Point},
     store::{Claim, RecoveryPoint, Repeat},
 };
 
@@ -33,7 +33,7 @@ pub(crate) fn at_most_once_point(route: Option<String>) -> Result<(RecoveryPoint
 pub(crate) fn repeatable_point(route: Option<String>) -> Result<(RecoveryPoint, Repeat), Error> {
     let mut journal = Journal::default();
     journal.resume(route);
-    Ok((journal.point(REPEATABLE)?, Repeat::Always))
+    Ok((journal.point(Point::Repeatable)?, Repeat::Always))
 }
 
 impl ClaimedStartRecord {
@@ -46,7 +46,7 @@ impl ClaimedStartRecord {
             return None;
         }
         let mut journal = Journal::unread(claim.checkpoint());
-        let blank = journal.point("settled").ok()?;
+        let blank = journal.point(Point::Settled).ok()?;
         Some((Self { checkpoint: Some(point), blank }, journal))
     }
 }

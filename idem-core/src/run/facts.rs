@@ -2,29 +2,30 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Progress, Run};
+use super::{
+    Progress, Run,
+    kind::{RunKind, StartedBy},
+};
 use crate::verdict::{Caller, Facts, Objection};
 
 impl Run {
     /// Returns the facts that are known with the claim.
     pub(crate) fn facts_of_claim(&self) -> Facts {
         let (fence, is_stored) = (self.claim.fence(), self.request.request.is_some());
+        let client = if is_stored { Caller::ClientWithStoredRequest } else { Caller::Client };
+        let (caller, listed) = match &self.started_by {
+            StartedBy::Client | StartedBy::Relay => (client, None),
+            StartedBy::Worker(listed) => (Caller::Worker, Some(listed)),
+        };
         Facts {
-            caller: match self.listed {
-                Some(_) => Caller::Worker,
-                None if is_stored => Caller::ClientWithStoredRequest,
-                None => Caller::Client,
-            },
-            is_queued: self.is_queued,
+            caller,
+            is_queued: matches!(self.started_by, StartedBy::Relay),
             prior_record: self.claim.prior_record(),
             earlier_owners: fence.token.saturating_sub(1),
             may_be_listed: is_stored
                 && (fence.token > 1 || self.started.elapsed() >= self.policy.lease_span()),
-            is_other_operation: self
-                .listed
-                .as_ref()
-                .is_some_and(|listed| listed.operation != fence.operation),
-            is_old: self.listed.as_ref().is_some_and(|listed| listed.is_old),
+            is_other_operation: listed.is_some_and(|listed| listed.operation != fence.operation),
+            is_old: listed.is_some_and(|listed| listed.is_old),
             crashed_runs: self.crashed_runs,
             ..Facts::default()
         }
@@ -45,14 +46,8 @@ impl Run {
             has_dropped_transaction: progress.dropped_transaction || self.expects_transaction.load(Relaxed),
             has_unbooked_call: progress.has_unbooked_call(),
             objection: progress.check_end().err().map(|_| Objection::Invalid).or(progress.objection),
-            frees_unused_key: self.frees_unused_key.load(Relaxed),
+            frees_unused_key: self.kind() == RunKind::Job,
             ..self.facts_of_claim()
         }
-    }
-
-    /// Makes a failure free the key if nothing was done. Jobs use this, since their next run may have another
-    /// input.
-    pub(crate) fn free_if_unused(&self) {
-        self.frees_unused_key.store(true, Relaxed);
     }
 }

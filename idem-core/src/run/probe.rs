@@ -5,7 +5,7 @@ use std::{
     mem,
     panic::AssertUnwindSafe,
     pin::pin,
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     task::Poll,
 };
 
@@ -31,7 +31,7 @@ impl Claim {
 pub(crate) async fn watch<T>(run: &Run, work: impl Future<Output = T> + Send) -> Option<T> {
     let Some(probe) = &run.claim.probe else { return Some(work.await) };
     probe.starting().await;
-    follow(&***probe, work, || !run.is_repeatable.load(Ordering::Relaxed)).await
+    follow(&***probe, work, || !run.kind().is_repeatable()).await
 }
 
 /// The same for a repeatable handler, which its caller polls. After a kill, the run's task ends the call.

@@ -5,7 +5,12 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{Progress, Run, cancel_safety::shield};
-use crate::{Effect, Error, error::ErrorKind, journal::Open, store::Repeat};
+use crate::{
+    Effect, Error,
+    error::ErrorKind,
+    journal::{Open, Point},
+    store::Repeat,
+};
 
 impl Run {
     /// Commits the start record of an effect, unless the effect needs none. The call may follow at once.
@@ -36,7 +41,7 @@ impl Run {
         loop {
             let point = match first {
                 Some(open) if repeat != Repeat::Again => progress.journal.add_start_record(name, open)?,
-                Some(_) | None => progress.journal.point(name)?,
+                Some(_) | None => progress.journal.point(Point::effect(name))?,
             };
             debug_assert!(point.needs_sync(), "a start record waits for the disk");
             let sent = Instant::now();

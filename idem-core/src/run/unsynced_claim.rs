@@ -17,7 +17,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use super::{Progress, Run};
-use crate::{Error, error::ErrorKind, journal::SETTLED};
+use crate::{Error, error::ErrorKind, journal::Point};
 
 const SLOTS: usize = 1024;
 
@@ -53,7 +53,7 @@ impl Run {
     pub(super) async fn sync_claim(&self, progress: &mut Progress) -> Result<(), Error> {
         let Some(handlers) = &progress.unsynced_claim else { return Ok(()) };
         handlers.insert(self.request.handler);
-        Box::pin(self.commit_journal(progress, SETTLED)).await.map_err(|error| {
+        Box::pin(self.commit_journal(progress, Point::Settled)).await.map_err(|error| {
             if !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unknown) {
                 return error;
             }

@@ -6,7 +6,10 @@
 
 use std::{cmp::Reverse, collections::VecDeque, time::Duration};
 
-use crate::{admin::Stuck, journal::SETTLED};
+use crate::{
+    admin::Stuck,
+    journal::{Point, PointName},
+};
 
 /// An operation whose pause is over.
 pub(super) struct Due {
@@ -53,7 +56,8 @@ impl Turns {
     pub(super) fn new(mut due: Vec<Due>) -> Self {
         due.sort_by_key(|it| Reverse(it.waited));
         let all = || due.iter().enumerate();
-        let settled = all().filter(|(_, it)| it.stuck.point.as_deref() == Some(SETTLED));
+        let settled =
+            all().filter(|(_, it)| it.stuck.name().and_then(PointName::unheld) == Some(Point::Settled));
         let mut new: Vec<_> = all().filter(|(_, it)| !it.has_failed).collect();
         // Each run writes to the record, so a low version also means that no other process has run it.
         new.sort_by_key(|(_, it)| (it.stuck.version, it.stuck.stuck_for));

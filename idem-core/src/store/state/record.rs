@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use crate::{
     Error, Fingerprint, KeyId, StoredResponse,
-    journal::{ANSWERED, repeatable_name},
     journal::{Journal, VERSION_4, encrypted},
+    journal::{Point, PointName},
     store::{AttemptId, Claim, Fence, MAX_SPAN, OperationId, Origin, RecoveryPoint, StoredRequest},
     values::{keyring::SealedValue, provider_key::ProviderKey},
 };
@@ -187,14 +187,14 @@ impl Record {
 
     /// Returns whether a repeatable handler was the last to run, and has stored no response.
     pub fn is_repeatable(&self) -> bool {
-        self.point.as_ref().and_then(|point| repeatable_name(point.name())).is_some()
+        self.point.as_ref().is_some_and(|it| PointName::of(it).point.is_repeatable())
     }
 
     /// Returns whether a repeatable handler has ended with a success that was not kept. Its client needs no
     /// retry, and one would run the handler again.
     pub fn is_answered(&self) -> bool {
         matches!(self.state, State::Failed { .. })
-            && self.point.as_ref().is_some_and(|it| it.name() == ANSWERED)
+            && self.point.as_ref().and_then(|it| PointName::of(it).unheld()) == Some(Point::Answered)
     }
 
     /// Returns whether the operation is stuck and must not be repeated.

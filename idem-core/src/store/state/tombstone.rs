@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use super::{Record, RepeatUntil, State, Transition, check_span};
 use crate::{
     Fingerprint, KeyId, Scope, StoredResponse,
-    journal::{BLOCKED, STOPPED, encrypted},
+    journal::{Hold, PointName, encrypted},
     store::{AttemptId, JOB, OperationId},
 };
 
@@ -95,8 +95,7 @@ pub fn status(record: Option<&Record>, now: SystemTime) -> KeyStatus {
 }
 
 fn is_stopped(record: &Record) -> bool {
-    let name = record.point.as_ref().and_then(|point| point.name().strip_prefix(BLOCKED));
-    name.is_some_and(|name| name.starts_with(STOPPED))
+    record.point.as_ref().is_some_and(|it| PointName::of(it).hold == Hold::Stopped)
 }
 
 /// Decides a cancel: a key whose [`status`] is `Unknown` gets a tombstone for at least `retention`, and any

@@ -1,0 +1,61 @@
+//! Who has started a run, and which kind of work it runs.
+
+use std::sync::PoisonError;
+
+use super::Run;
+use crate::{journal::Point, store::OperationId};
+
+/// Who has claimed the key.
+pub(crate) enum StartedBy {
+    Client,
+    /// A relay, which runs a queued job.
+    Relay,
+    Worker(ListedOperation),
+}
+
+/// The operation that a worker has listed and wants to finish.
+pub(crate) struct ListedOperation {
+    pub(crate) operation: OperationId,
+    pub(crate) is_old: bool,
+    /// The count of crashed runs before the last run, if this worker has seen that run return.
+    pub(crate) crashed_runs: Option<u32>,
+}
+
+/// The kind of the work, as it has told the run so far.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RunKind {
+    /// Work that is resumed, or runs at most once. Its journal tells which.
+    Journalled,
+    /// A job. A failure that has done nothing frees its key, since its next run may have another input.
+    Job,
+    /// A handler that may be repeated as a whole.
+    Repeatable,
+    /// That handler, once it has given a success that is not kept.
+    Answered,
+}
+
+impl RunKind {
+    pub(crate) fn is_repeatable(self) -> bool {
+        self.last_point().is_repeatable()
+    }
+
+    /// Returns the point of a run that ends without a response. A repeatable handler's keeps its name, so that the
+    /// record also expires after a crash from there on.
+    pub(crate) fn last_point(self) -> Point {
+        match self {
+            Self::Journalled | Self::Job => Point::Settled,
+            Self::Repeatable => Point::Repeatable,
+            Self::Answered => Point::Answered,
+        }
+    }
+}
+
+impl Run {
+    pub(crate) fn kind(&self) -> RunKind {
+        *self.kind.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_kind(&self, kind: RunKind) {
+        *self.kind.lock().unwrap_or_else(PoisonError::into_inner) = kind;
+    }
+}
