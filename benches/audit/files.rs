@@ -6,7 +6,6 @@ use std::{
     path::Path,
 };
 
-use idem_console::__command::{AuditFile, AuditFiles, AuditFlags};
 use uuid::Uuid;
 
 const EXPORT: &str = "export.csv";
@@ -39,17 +38,9 @@ pub(crate) fn write_books(folder: &Path, lines: u32) {
     file.flush().expect("the books");
 }
 
-pub(crate) fn open(folder: &Path) -> AuditFiles {
-    let flags = AuditFlags {
-        id_column: "id".to_owned(),
-        key_column: Some("key".to_owned()),
-        paid: vec![("type".to_owned(), "Settled".to_owned())],
-        is_journal: true,
-        amount_columns: vec!["amount".to_owned()],
-        currency_column: Some("currency".to_owned()),
-        effects: vec!["charge".to_owned()],
-        ..AuditFlags::default()
-    };
-    let open = |name| AuditFile::open(&folder.join(name)).expect("a file");
-    AuditFiles { export: open(EXPORT), booked: open(BOOKS), accepted: None, expected: None, flags }
+/// The arguments of `idem`, in the folder of the files.
+pub(crate) fn arguments() -> Vec<&'static str> {
+    let flags = "--id-column id --key-column key --where type=Settled --journal --amount-column amount \
+        --currency-column currency --effect charge --json";
+    ["audit", EXPORT, "--booked", BOOKS].into_iter().chain(flags.split(' ')).collect()
 }

@@ -1,30 +1,32 @@
 //! The time and the memory of an audit: `cargo bench -p idem-benches --bench audit`.
 //!
-//! The arguments `sqlite` and `postgres` choose a store. Each audit runs in a process of its own, whose peak memory
-//! only Linux tells.
+//! The arguments `sqlite` and `postgres` choose a store. The bench builds the command `idem` and runs it. Only Linux
+//! tells its peak memory.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
 mod files;
 
-use std::{env, fs, path::Path, time::Duration};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    pin::pin,
+    process::{self, Stdio},
+    time::Duration,
+};
 
 use figures::shop::Shop;
 use idem::{PostgresStore, SqliteStore, postgres::Settings};
-use idem_console::Desk;
 use idem_test_support::Postgres;
 use sqlx::PgPool;
-use tokio::{process::Command, time::Instant};
-
-/// With these two, the bench makes one audit, and prints its seconds and megabytes.
-const URL: &str = "IDEM_BENCH_AUDIT_URL";
-const FOLDER: &str = "IDEM_BENCH_AUDIT_FOLDER";
+use tokio::{
+    process::Command,
+    time::{Instant, timeout},
+};
 
 fn main() {
-    if let (Ok(url), Ok(folder)) = (env::var(URL), env::var(FOLDER)) {
-        return tokio::runtime::Runtime::new().expect("a runtime").block_on(audit(&url, folder.as_ref()));
-    }
+    let idem = build();
     figures::run("audit", [100_000, 1_000_000], [1_000, 2_000], async |sizes| {
         let is_asked = |store: &str| env::args().any(|argument| argument == store);
         println!("store     payments  booked ids  seconds  peak MB");
@@ -37,7 +39,7 @@ fn main() {
                 store.migrate().await.expect("tables");
                 Shop::fill(&store, payments).await;
                 for booked in [payments, 10 * payments] {
-                    measure("SQLite", &url, folder.path(), payments, booked).await;
+                    measure(&idem, "SQLite", &url, folder.path(), payments, booked).await;
                 }
             }
             if is_asked("postgres") || !is_asked("sqlite") {
@@ -47,7 +49,7 @@ fn main() {
                 store.migrate().await.expect("tables");
                 Shop::fill(&store, payments).await;
                 sqlx::raw_sql("VACUUM ANALYZE").execute(store.pool()).await.expect("maintenance");
-                measure("Postgres", &database.url(), folder.path(), payments, payments).await;
+                measure(&idem, "Postgres", &database.url(), folder.path(), payments, payments).await;
             }
         }
     });
@@ -58,29 +60,38 @@ async fn postgres(url: &str) -> PostgresStore {
     PostgresStore::with(PgPool::connect(url).await.expect("a pool"), settings).await.expect("a store")
 }
 
-async fn measure(store: &str, url: &str, folder: &Path, payments: u32, booked: u32) {
+/// Builds the command with the profile of this bench, and returns its path.
+fn build() -> PathBuf {
+    let profile = if cfg!(debug_assertions) { "dev" } else { "release" };
+    let mut cargo = process::Command::new(env!("CARGO"));
+    assert!(cargo.args(["build", "-p", "idem-cli", "--profile", profile]).status().expect("cargo").success());
+    env::current_exe().expect("this program").ancestors().nth(2).expect("the profile's folder").join("idem")
+}
+
+async fn measure(idem: &Path, store: &str, url: &str, folder: &Path, payments: u32, booked: u32) {
     files::write_books(folder, booked);
-    let mut child = Command::new(env::current_exe().expect("this program"));
-    let output = child.env(URL, url).env(FOLDER, folder).output().await.expect("it runs");
-    assert!(output.status.success(), "{output:?}");
-    print!("{store:8} {payments:9} {booked:11} {}", String::from_utf8_lossy(&output.stdout));
-}
-
-async fn audit(url: &str, folder: &Path) {
-    let desk = if url.starts_with("sqlite") {
-        Desk::new(SqliteStore::connect(url).await.expect("a file"))
-    } else {
-        Desk::new(postgres(url).await)
-    };
     let began = Instant::now();
-    let audit = desk.audit(files::open(folder), "idem", |_| {}).await.expect("an audit");
-    assert_eq!(audit.findings.iter().map(|it| it.cause).collect::<Vec<_>>(), ["succeeded"]);
-    let megabytes = peak_bytes().map_or("-".to_owned(), |bytes| (bytes / 1_000_000).to_string());
-    println!("{:8.1} {megabytes:>8}", began.elapsed().as_secs_f64());
+    let mut command = Command::new(idem);
+    command.args(files::arguments()).env("DATABASE_URL", url).current_dir(folder);
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the command");
+    let (id, mut peak) = (child.id().expect("it runs"), None);
+    let mut ended = pin!(child.wait_with_output());
+    let output = loop {
+        peak = peak_bytes(id).or(peak);
+        if let Ok(output) = timeout(Duration::from_millis(10), &mut ended).await {
+            break output.expect("its output");
+        }
+    };
+    let seconds = began.elapsed().as_secs_f64();
+    let audit: serde_json::Value = serde_json::from_slice(&output.stdout).expect("an audit");
+    let findings = audit.get("findings").and_then(|it| it.as_array()).expect("findings");
+    assert_eq!(findings.iter().map(|it| &it["cause"]).collect::<Vec<_>>(), ["succeeded"]);
+    let megabytes = peak.map_or("-".to_owned(), |bytes| (bytes / 1_000_000).to_string());
+    println!("{store:8} {payments:9} {booked:11} {seconds:8.1} {megabytes:>8}");
 }
 
-fn peak_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
+fn peak_bytes(process: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     Some(1024 * line.split_whitespace().next()?.parse::<u64>().ok()?)
 }

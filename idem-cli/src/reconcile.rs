@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use idem_console::{
-    __command::{Meaning, Plan, Reading, Sheet, merge_equal},
+    __command::{Meaning, Plan, Problem, Reading, Sheet},
     Desk,
 };
 use idem_core::error::Invalid;
@@ -78,7 +78,7 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
         let failed;
         (written, failed) = desk.decide_all(&plan.proposals, &decided.by, &decided.why).await?;
         text.extend(failed.iter().map(|problem| format!("{problem}\n")));
-        plan.problems.extend(failed);
+        plan.problems.extend(failed.into_iter().map(Problem::General));
         writeln!(text, "{} written.", counted(written as u64, "decision is", "decisions are"))?;
     } else {
         text.push_str("Nothing was written.\n");
@@ -99,7 +99,7 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
     });
     let (text, _) = json_lines(&json!({
         "dry_run": ask.dry_run, "in_doubt": plan.doubts, "decisions": decisions.collect::<Vec<_>>(), "written": written,
-        "problems": plan.problems, "unmatched": plan.unmatched, "warnings": plan.warnings,
+        "problems": plan.problems.iter().map(ToString::to_string).collect::<Vec<_>>(), "unmatched": plan.unmatched, "warnings": plan.warnings,
     }))?;
     Ok((text, code))
 }
@@ -110,9 +110,10 @@ fn preview(plan: &Plan, with_blocked: bool, place: &str) -> Result<String, fmt::
         writeln!(text, "Warning: {warning}.")?;
     }
     if !plan.proposals.is_empty() {
-        let rows = plan.proposals.iter().map(|it| {
-            [it.case.name(), none(it.case.record.route()), it.source.clone(), it.finding().to_owned()]
-        });
+        let rows = plan
+            .proposals
+            .iter()
+            .map(|it| [it.case.name(), none(it.case.record.route()), it.source.clone(), it.finding()]);
         let cells = [&[][..]].into_iter().chain(plan.proposals.iter().map(|it| &it.cells[..]));
         for (decision, cells) in table(["NAME", "ROUTE", "FROM", "DECISION"], rows).lines().zip(cells) {
             writeln!(text, "{decision}")?;
@@ -136,7 +137,7 @@ fn preview(plan: &Plan, with_blocked: bool, place: &str) -> Result<String, fmt::
             )?;
         }
     }
-    for sentence in merge_equal(&plan.problems).iter().chain(&plan.unmatched) {
+    for sentence in Problem::merged(&plan.problems).iter().chain(&plan.unmatched) {
         writeln!(text, "{}.", sentence.replace(char::is_control, " "))?;
     }
     let unknown = plan.statuses.iter().find(|(.., meaning)| *meaning == Meaning::Unknown);

@@ -1,6 +1,7 @@
 //! What a person writes about an operation: a finding, a response, a stop or a retry.
 
 pub(crate) mod batch;
+pub(crate) mod problem;
 pub(crate) mod result_shape;
 mod reused_ids;
 pub(crate) mod ruling;

@@ -1,6 +1,5 @@
 //! Made-up trouble, to try the tool without a database.
 
-mod audit;
 mod jobs;
 mod stories;
 

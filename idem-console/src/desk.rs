@@ -24,7 +24,7 @@ use idem_core::{
 };
 use tokio::time::Instant;
 
-use crate::{Case, ConsoleStore, Refused};
+use crate::{Case, ConsoleStore, Refused, text::flag::Audience};
 
 /// How many places of operations are remembered.
 const SEEN: usize = 100_000;
@@ -38,6 +38,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 pub struct Desk {
     pub(crate) store: Arc<dyn ConsoleStore>,
     pub(crate) longest_call: Duration,
+    pub(crate) audience: Audience,
     /// Where operations were found, so that the next look does not read the whole table.
     seen: Arc<Mutex<HashMap<OperationId, KeyId>>>,
     /// The counts of the quarters of an hour that are over, by their start.
@@ -54,6 +55,7 @@ impl Desk {
         Self {
             store: Arc::new(store),
             longest_call: Policy::PROVIDER_MAX_DELAY,
+            audience: Audience::Command,
             seen: Arc::default(),
             counted: Arc::default(),
             retries: Arc::default(),
@@ -73,6 +75,12 @@ impl Desk {
     /// `Store`.
     pub async fn place(&self) -> Result<String, Refused> {
         Ok(self.store.place().await?.0)
+    }
+
+    /// Returns the store, for the command. Not a stable interface.
+    #[doc(hidden)]
+    pub fn store(&self) -> &dyn ConsoleStore {
+        &*self.store
     }
 
     pub(crate) async fn cases(&self, records: Vec<Record>) -> Result<Vec<Case>, Refused> {

@@ -1,5 +1,4 @@
-//! A provider's export: settling operations in doubt from it, and auditing the books against it.
+//! A provider's export: reading it, and settling operations in doubt from it.
 
-pub(crate) mod audit;
 pub(crate) mod reconcile;
 pub(crate) mod sheet;

@@ -179,7 +179,7 @@ impl Incidents {
 
 /// Returns `None` if the store cannot tell, which must not hide the rest.
 async fn failing_events(desk: &Desk) -> Option<Vec<StoredMessage>> {
-    let events = optional(desk.store.failing_events(MESSAGES).await);
+    let events = optional(desk.store.as_search()?.failing_events(MESSAGES).await);
     events.inspect_err(|error| warn!(%error, "the failing events could not be read")).ok().flatten()
 }
 

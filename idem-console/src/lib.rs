@@ -52,13 +52,13 @@ pub mod __command {
     pub use crate::{
         decisions::{
             batch::Proposal,
+            problem::Problem,
             stops::{Given, Orders},
         },
         desk::{hidden_rows::HiddenRows, search_result::Found},
         files::{
-            audit::{Audit, AuditFile, AuditFiles, AuditFinding, AuditFlags, AuditSum},
-            reconcile::{Meaning, Plan, Reading, merge_equal},
-            sheet::{Encoding, Sheet},
+            reconcile::{Meaning, Plan, Reading},
+            sheet::{Encoding, Row, Rows, Sheet, Table, column, is_named, undecoded},
         },
         incidents::IncidentSummary,
         jobs::{
@@ -71,7 +71,13 @@ pub mod __command {
             retries::Retries,
         },
         operation::report::BLOCKED_ADVICE,
+        refused::refused,
         search::account::JOBS_APART,
-        text::escape::escape_directions,
+        text::{
+            escape::{escape_directions, label},
+            flag::Audience,
+            provider_ids::{can_be_id, is_formatted_number, is_id, is_nothing, values_in},
+            sanitize::visible,
+        },
     };
 }

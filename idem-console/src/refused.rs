@@ -23,7 +23,7 @@ pub enum Refused {
     Store(#[from] StoreError),
 }
 
-pub(crate) fn refused<T>(why: impl Into<String>) -> Result<T, Refused> {
+pub fn refused<T>(why: impl Into<String>) -> Result<T, Refused> {
     Err(Refused::Decision(why.into()))
 }
 

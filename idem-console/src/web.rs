@@ -13,7 +13,7 @@ use axum::{
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::{Desk, desk::PATIENCE, files::sheet::Sheet};
+use crate::{Desk, desk::PATIENCE, files::sheet::Sheet, text::flag::Audience};
 
 mod done;
 mod doubts;
@@ -95,7 +95,8 @@ impl Person {
 
 impl Console {
     /// A console for the people that `person` recognises.
-    pub fn new(desk: Desk, person: impl Fn(&Parts) -> Option<Person> + Send + Sync + 'static) -> Self {
+    pub fn new(mut desk: Desk, person: impl Fn(&Parts) -> Option<Person> + Send + Sync + 'static) -> Self {
+        desk.audience = Audience::Page;
         Self { desk, person: Arc::new(person), mounted_at: None, forms: Arc::default() }
     }
 

@@ -10,7 +10,7 @@ use idem_core::{
 
 use crate::{
     Case, Desk, Refused, Ruling,
-    decisions::{result_shape::Known, ruling::resumes},
+    decisions::{problem::Problem, result_shape::Known, ruling::HANDLER_DID_NOTHING},
     lists::operations::Line,
     refused::refused,
 };
@@ -55,11 +55,11 @@ pub struct Proposal {
 pub(crate) struct Refusals(BTreeMap<String, Vec<(OperationId, String)>>);
 
 impl Refusals {
-    /// Returns a sentence for each reason.
-    pub(crate) fn sentences(&self) -> impl Iterator<Item = String> {
+    /// Returns a problem for each reason.
+    pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
         self.0.iter().map(|(why, operations)| {
             let names: Vec<_> = operations.iter().map(|(_, name)| name.as_str()).collect();
-            format!("{}: {why}", names.join(", "))
+            Problem::about(names.join(", "), why)
         })
     }
 
@@ -140,10 +140,11 @@ impl Proposal {
     }
 
     /// The words of the ruling, without the name before them and the sentence after them.
-    pub fn finding(&self) -> &str {
-        let words = &self.ruling.words;
-        let words = words.split_once(": ").map_or(&**words, |(_, rest)| rest);
-        words.strip_suffix(&resumes(&self.case)).unwrap_or(words)
+    pub fn finding(&self) -> String {
+        match &self.ruling.findings[..] {
+            [] => HANDLER_DID_NOTHING.to_owned(),
+            findings => findings.join("; "),
+        }
     }
 
     /// The references of the calls that are made again, or else of those that happened.

@@ -9,7 +9,7 @@ use serde_json::{
 };
 use tokio::time::timeout;
 
-use crate::text::flag::Flag;
+use crate::text::flag::{Audience, Flag};
 use crate::{
     Case, Desk, Refused,
     desk::{
@@ -133,6 +133,7 @@ pub(crate) fn value(
     text: &str,
     known: &[Value],
     any_shape: bool,
+    audience: Audience,
 ) -> Result<Box<RawValue>, Refused> {
     let refused = |why: String| Refused::Decision(format!("the result of {effect} {why}"));
     let text = &*sanitize::result(text).map_err(refused)?;
@@ -153,7 +154,7 @@ pub(crate) fn value(
     match json {
         Ok(json) if !is_text || (text == "null" && known.contains(&Value::Null)) => Ok(json),
         // As text, a decline would reach the handler as `Some("null")`, and be booked as paid.
-        Ok(_) if text == "null" => Err(refused(Flag::AnyShape.after(BARE_NULL))),
+        Ok(_) if text == "null" => Err(refused(Flag::AnyShape.after(BARE_NULL, audience))),
         _ => to_raw_value(text).map_err(|error| refused(error.to_string())),
     }
 }
@@ -201,7 +202,9 @@ mod tests {
     #[test]
     fn a_pasted_result_is_read_as_the_handler_returns_it() {
         let read = |text, known: &[Value], any_shape| {
-            value("charge", text, known, any_shape).map(|it| it.get().to_owned()).map_err(|it| it.to_string())
+            value("charge", text, known, any_shape, Audience::Command)
+                .map(|it| it.get().to_owned())
+                .map_err(|it| it.to_string())
         };
         for (text, known, any_shape, expected) in [
             (" ch_1 ", vec![], false, "\"ch_1\""),

@@ -28,6 +28,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How many bytes of a body a person is asked to check.
 const SHOWN: usize = 4096;
 
+pub(super) const HANDLER_DID_NOTHING: &str = "the handler did nothing. Only its client's retry runs it";
 const NEW_KEY: &str = " with a NEW provider key, so the provider cannot recognise it as a repeat";
 const NOT_KEYED: &str = " (it is not keyed: a missing key proves nothing unless your code sent it)";
 /// After a finding that does not decode, the record no longer says whether the effect is keyed.
@@ -113,7 +114,7 @@ fn of_handler(name: &str, findings: &[(String, Option<String>)]) -> Result<Rulin
         not_done: vec![HANDLER.to_owned()],
         happened: Vec::new(),
         findings: Vec::new(),
-        words: format!("{name}: the handler did nothing. Only its client's retry runs it"),
+        words: format!("{name}: {HANDLER_DID_NOTHING}"),
     })
 }
 
@@ -234,18 +235,23 @@ impl Desk {
                 return refused(format!(
                     "the earlier results of {label} could not be read, to compare their type: try again, or say that the \
                      result is JSON of any type{}",
-                    Flag::AnyShape
+                    Flag::AnyShape.named_for(self.audience)
                 ));
             };
-            let result =
-                value(&label, text, &known, any_shape || notes.expected(effect).is_some_and(is_scalar))?;
+            let result = value(
+                &label,
+                text,
+                &known,
+                any_shape || notes.expected(effect).is_some_and(is_scalar),
+                self.audience,
+            )?;
             if !any_shape && !is_like(&known, &result) {
                 return refused(format!(
                     "the result of {label} is usually {}, not {}. If the handler can read it, as another variant or \
                      a new type, say that it is JSON of any type{}",
                     describe(&known),
                     shape_of(result.get()),
-                    Flag::AnyShape
+                    Flag::AnyShape.named_for(self.audience)
                 ));
             }
             facts.push(format!("{label} happened"));

@@ -16,7 +16,7 @@ pub enum HiddenRows {
 impl HiddenRows {
     /// Returns `None` if the role sees every row. If the store cannot tell, that is only logged.
     pub async fn of(desk: &Desk) -> Option<Self> {
-        let tables = desk.store.tables_with_row_security().await;
+        let tables = desk.store.as_search()?.tables_with_row_security().await;
         let tables =
             tables.inspect_err(|error| warn!(%error, "row-level security could not be checked")).ok()?;
         let names = |with_policy: bool| {

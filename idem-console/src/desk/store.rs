@@ -81,16 +81,10 @@ pub trait ConsoleStore: Debug + Send + Sync + 'static {
         Err(unsupported("find_messages"))
     }
 
-    /// As [`Search::failing_events`]. Not a stable interface.
+    /// Leads to the methods of [`Search`] that this trait does not repeat. Not a stable interface.
     #[doc(hidden)]
-    async fn failing_events(&self, _limit: u32) -> Result<Vec<StoredMessage>, StoreError> {
-        Err(unsupported("failing_events"))
-    }
-
-    /// As `Search::tables_with_row_security`. Not a stable interface.
-    #[doc(hidden)]
-    async fn tables_with_row_security(&self) -> Result<Vec<(String, bool)>, StoreError> {
-        Ok(Vec::new())
+    fn as_search(&self) -> Option<&dyn Search> {
+        None
     }
 
     /// As [`OutboxStore::emit_again`]. It has another name, since a store has both traits.
@@ -122,9 +116,13 @@ impl<S: Search + OutboxStore> ConsoleStore for S {
         self
     }
 
+    fn as_search(&self) -> Option<&dyn Search> {
+        Some(self)
+    }
+
     // Without the casts, each name would also mean the method of this trait.
     idem_core::__forward!(self, self as &dyn Search => place search latest_decisions list_records count_begun
-        count_states messages_of list_jobs find_messages failing_events tables_with_row_security);
+        count_states messages_of list_jobs find_messages);
     idem_core::__forward!(self, self as &dyn OutboxStore => outbox_depth dead_letters retry_dead_letters
         discard_dead_letters discard_messages);
 

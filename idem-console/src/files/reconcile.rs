@@ -34,6 +34,7 @@ use crate::{
     Case, Desk, Refused,
     decisions::{
         batch::{Proposal, named},
+        problem::Problem,
         result_shape::Known,
     },
     files::sheet::{Row, Sheet},
@@ -49,7 +50,6 @@ use others::Others;
 use piles::Reasons;
 pub use plan::Plan;
 pub use reading::{Meaning, Reading};
-pub use remarks::merge_equal;
 use remarks::{Remarks, spans};
 use reused::Comparison;
 use rows::Said;
@@ -103,10 +103,11 @@ impl Desk {
         let settled_too = if reading.blocked { blocked.len() } else { 0 };
         cases.extend(blocked.drain(..settled_too));
         let calls = Calls::of(&cases).about(reading.effect.as_deref());
-        let columns = Columns::find(sheet, reading, &calls)?;
+        let columns = Columns::find(sheet, reading, &calls, self.audience)?;
         let mut plan = Plan { doubts, blocked: settled_too, ..empty_plan(&columns, &calls) };
         if reading.needs_each_meaning {
-            plan.warnings = absent_statuses(&columns, reading).map_err(|why| sheet.refusal(why))?;
+            plan.warnings =
+                absent_statuses(&columns, reading).map_err(|why| sheet.refusal(why, self.audience))?;
         }
         plan.warnings.extend(results_without_brackets(&columns, reading));
         plan.warnings.extend(blocked::warning(columns.rows, &blocked));
@@ -118,17 +119,17 @@ impl Desk {
         let is_explained = plan.has_matches && cases.is_empty();
         let is_absent = |_: &&str| !cases.iter().flat_map(Case::open).any(|it| calls.is_chosen(&it));
         if let Some(absent) = calls.chosen_effect().filter(is_absent) {
-            plan.problems.push(absent_effect(&label(absent), &plan.effects));
+            plan.problems.push(Problem::General(absent_effect(&label(absent), &plan.effects)));
             return Ok(plan);
         }
         let Some(key) = columns.key else {
-            plan.problems.extend((!is_explained).then(|| columns.without_key(&calls)));
+            plan.problems.extend((!is_explained).then(|| Problem::General(columns.without_key(&calls))));
             return Ok(plan);
         };
         let file = File { cases: &cases, calls: &calls, columns: &columns, reading, key };
         let mut read = self.read_rows(file, &mut plan, &mut progress).await?;
         if read.said.is_empty() && !is_explained && plan.left_out == 0 {
-            plan.problems.push(columns.without_key(&calls));
+            plan.problems.push(Problem::General(columns.without_key(&calls)));
         }
         self.note_unmatched(file, &read.unmatched, &mut plan).await?;
         let reasons = self.add_proposals(file, &mut read, &mut plan).await;
@@ -158,7 +159,7 @@ impl Desk {
         for (call, rows) in &mut said {
             if !columns.has_known_kind(reading, calls.is_named_exactly(*call)) {
                 let by_reference = rows.iter_mut().filter(|it| it.is_by_reference && it.says.is_ok());
-                by_reference.for_each(|it| it.says = Err(causes::unknown_kind()));
+                by_reference.for_each(|it| it.says = Err(causes::unknown_kind(self.audience)));
             }
         }
         for it in said.values().flatten() {
@@ -166,7 +167,7 @@ impl Desk {
                 unusable.add(why, it.row);
             }
         }
-        plan.problems.extend(unusable.sentences());
+        plan.problems.extend(unusable.problems());
         Ok(Read { said, unmatched, overruled, left_out, others: comparison.others, known, warnings })
     }
 
@@ -189,14 +190,14 @@ impl Desk {
         let mut reasons = Reasons::new();
         let findings = findings(calls, &read.said, columns, reading, &mut plan.problems, &mut reasons);
         let (mut proposals, refusals) = self.propose(findings, reading.any_shape, &mut read.known).await;
-        plan.problems.extend(refusals.sentences());
+        plan.problems.extend(refusals.problems());
         reasons.extend(refusals.reasons());
         let twins =
             self.twins_of_file(&proposals.iter().map(|it| (&it.case, &it.ruling)).collect::<Vec<_>>()).await;
         proposals.retain(|Proposal { case, source, .. }| {
             let Some(cause) = twins.may_be_paid.get(&case.record.operation) else { return true };
             let why = format!("a file does not let its call be made again, since {cause}; decide it alone");
-            plan.problems.push(format!("{}: {why}", named(case, source)));
+            plan.problems.push(Problem::about(named(case, source), &why));
             reasons.insert(case.record.operation, format!("{source}: {why}"));
             false
         });
@@ -208,7 +209,7 @@ impl Desk {
                     .push(format!("row {} is left out, and its call is made again: {shown}", row.number));
             }
         }
-        plan.warnings.extend(mem::take(&mut read.warnings).sentences());
+        plan.warnings.extend(mem::take(&mut read.warnings).problems().map(|it| it.to_string()));
         plan.warnings.splice(..0, twins.other_warnings());
         plan.proposals = proposals;
         if reading.blocked {

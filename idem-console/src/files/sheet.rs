@@ -9,16 +9,34 @@ use std::{cmp::Reverse, io};
 
 use idem_core::BoxError;
 
-use crate::{Refused, refused::refused, text::sanitize::visible};
-pub(crate) use rows::Rows;
-pub(crate) use table::Table;
+use crate::{
+    Refused,
+    refused::refused,
+    text::{
+        flag::{Audience, Flag},
+        sanitize::visible,
+    },
+};
+pub use rows::Rows;
+pub use table::Table;
 pub use text::Encoding;
 use text::Text;
 pub(crate) use widths::Widths;
 
 /// The header is among so many of the first rows.
 const HEAD: usize = 30;
-pub(crate) const UNDECODED: &str = "has another encoding; give the file again and name that, which for Excel is often Windows-1252 (--encoding windows-1252)";
+
+/// Ends a sentence about a cell with bytes of another encoding.
+pub fn undecoded(audience: Audience) -> String {
+    let why =
+        "has another encoding; give the file again and name that, which for Excel is often Windows-1252";
+    Flag::Encoding.after(why, audience)
+}
+
+/// Returns the end of a sentence about a word that was not found, if the encoding may be the cause.
+fn encoding_doubt(has_undecoded: bool, audience: Audience) -> String {
+    if has_undecoded { format!(". Some of the text {}", undecoded(audience)) } else { String::new() }
+}
 
 /// The rows of a file.
 #[expect(missing_debug_implementations, reason = "cells must not reach a log")]
@@ -26,18 +44,18 @@ pub struct Sheet {
     /// The whole text, with `\n` at the ends of its lines.
     pub(crate) text: String,
     pub(crate) rows: Vec<Row>,
-    encoding_doubt: String,
+    has_undecoded: bool,
 }
 
 #[derive(Clone)]
-pub(crate) struct Row {
+pub struct Row {
     /// As a spreadsheet counts: from 1, with empty rows, and without the line breaks inside a cell.
-    pub(crate) number: usize,
-    pub(crate) cells: Vec<String>,
+    pub number: usize,
+    pub cells: Vec<String>,
 }
 
 impl Row {
-    pub(crate) fn cell(&self, column: usize) -> &str {
+    pub fn cell(&self, column: usize) -> &str {
         self.cells.get(column).map_or("", String::as_str)
     }
 
@@ -73,12 +91,12 @@ impl Sheet {
             Text::open(bytes, encoding).and_then(io::read_to_string).map_err(|it| refusal(it.into()))?;
         let mut rows = Rows::open(bytes, encoding, names).map_err(refusal)?;
         let all = rows.by_ref().collect::<Result<_, _>>().map_err(refusal)?;
-        Ok(Self { text, rows: all, encoding_doubt: rows.text().doubt() })
+        Ok(Self { text, rows: all, has_undecoded: rows.text().has_undecoded })
     }
 
     /// Says that the file lacks a word, and whether its encoding may be the cause.
-    pub(crate) fn refusal(&self, why: String) -> Refused {
-        Refused::Decision(why + &self.encoding_doubt)
+    pub(crate) fn refusal(&self, why: String, audience: Audience) -> Refused {
+        Refused::Decision(why + &encoding_doubt(self.has_undecoded, audience))
     }
 
     /// Returns the header and the rows below it.
@@ -102,7 +120,7 @@ fn split_at_header<'a>(rows: &'a [Row], names: &[&str]) -> Result<(&'a Row, &'a 
 }
 
 /// Finds the only column of this name.
-pub(crate) fn column(header: &Row, name: &str) -> Result<usize, String> {
+pub fn column(header: &Row, name: &str) -> Result<usize, String> {
     let all = |fits: &dyn Fn(&str) -> bool| -> Vec<_> {
         (0..header.cells.len()).filter(|at| fits(header.cell(*at))).collect()
     };
@@ -119,7 +137,7 @@ pub(crate) fn column(header: &Row, name: &str) -> Result<usize, String> {
 }
 
 /// Compares names without their letter case, spaces and punctuation.
-pub(crate) fn is_named(cell: &str, name: &str) -> bool {
+pub fn is_named(cell: &str, name: &str) -> bool {
     let letters = |text| visible(text).to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
     cell == name || !letters(name).is_empty() && letters(cell) == letters(name)
 }

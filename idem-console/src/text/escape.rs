@@ -4,7 +4,7 @@ use idem_core::Scope;
 use serde_json::Value;
 
 /// Returns the name itself, or a JSON string if a person, a form or an argument parser could misread it.
-pub(crate) fn label(name: &str) -> String {
+pub fn label(name: &str) -> String {
     if !name.starts_with(['"', '-']) && name.trim() == name && !name.contains(|it| it == '=' || is_hidden(it))
     {
         return name.to_owned();

@@ -1,8 +1,12 @@
 //! The flags that a sentence names for a reader of the command. The pages have fields instead.
 
-use std::fmt;
+/// For whom a sentence is written.
+#[derive(Clone, Copy, Debug)]
+pub enum Audience {
+    Command,
+    Page,
+}
 
-/// It is shown in brackets, with the space before them.
 #[derive(Clone, Copy)]
 pub(crate) enum Flag {
     AnyShape,
@@ -13,26 +17,19 @@ pub(crate) enum Flag {
 }
 
 impl Flag {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::AnyShape, Self::Where, Self::Effect, Self::AllRows, Self::Encoding];
-
-    pub(crate) fn after(self, sentence: &str) -> String {
-        format!("{sentence}{self}")
+    /// Returns the flag in brackets, with a space before them, or nothing for a page.
+    pub(crate) fn named_for(self, audience: Audience) -> &'static str {
+        match (audience, self) {
+            (Audience::Page, _) => "",
+            (Audience::Command, Self::AnyShape) => " (--any-shape)",
+            (Audience::Command, Self::Where) => " (--where)",
+            (Audience::Command, Self::Effect) => " (--effect)",
+            (Audience::Command, Self::AllRows) => " (--all-rows)",
+            (Audience::Command, Self::Encoding) => " (--encoding windows-1252)",
+        }
     }
 
-    pub(crate) fn remove_from(self, text: &str) -> String {
-        text.replace(&self.to_string(), "")
-    }
-}
-
-impl fmt::Display for Flag {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::AnyShape => " (--any-shape)",
-            Self::Where => " (--where)",
-            Self::Effect => " (--effect)",
-            Self::AllRows => " (--all-rows)",
-            Self::Encoding => " (--encoding windows-1252)",
-        })
+    pub(crate) fn after(self, sentence: &str, audience: Audience) -> String {
+        format!("{sentence}{}", self.named_for(audience))
     }
 }

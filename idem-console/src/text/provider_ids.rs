@@ -9,7 +9,7 @@ pub(crate) const RANDOM: usize = 12;
 const NOTHING: [&str; 8] = ["null", "nil", "none", "nan", "undefined", "n/a", "#n/a", "\\N"];
 
 /// Such as `25.00`, `1,250` or `1.2E+17`.
-pub(crate) fn is_formatted_number(text: &str) -> bool {
+pub fn is_formatted_number(text: &str) -> bool {
     let is_part = |it: char| it.is_ascii_digit() || ".,eE+-".contains(it);
     text.contains(['.', ',', '+'])
         && text.contains(|it: char| it.is_ascii_digit())
@@ -17,18 +17,18 @@ pub(crate) fn is_formatted_number(text: &str) -> bool {
 }
 
 /// Whether a cell in a column that is called id has one, however it is spelled.
-pub(crate) fn can_be_id(text: &str) -> bool {
+pub fn can_be_id(text: &str) -> bool {
     !is_nothing(text) && !is_formatted_number(text) && !text.contains(' ')
 }
 
 /// Whether a text stands for an empty cell.
-pub(crate) fn is_nothing(text: &str) -> bool {
+pub fn is_nothing(text: &str) -> bool {
     let is_blank = text.trim_matches('0').is_empty() || !text.contains(char::is_alphanumeric);
     is_blank || NOTHING.iter().any(|it| text.eq_ignore_ascii_case(it))
 }
 
 /// Whether a text by itself looks like the id of a provider's object. A random one may have no digit.
-pub(crate) fn is_id(text: &str) -> bool {
+pub fn is_id(text: &str) -> bool {
     let is_random =
         |part: &str| part.len() >= 14 && part.chars().filter(char::is_ascii_uppercase).count() >= 3;
     can_be_id(text)
@@ -41,7 +41,7 @@ pub(crate) fn ids_in(result: &Value) -> Vec<String> {
 }
 
 /// The values in a result that could be ids. A number in a field is one only if the field is called so.
-pub(crate) fn values_in(result: &Value) -> Vec<String> {
+pub fn values_in(result: &Value) -> Vec<String> {
     let field = |(name, value): (&String, &Value)| {
         if value.is_number() && !names_an_id(name) { Vec::new() } else { values_in(value) }
     };

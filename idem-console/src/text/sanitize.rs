@@ -25,7 +25,7 @@ fn uncoloured(text: &str) -> String {
 }
 
 /// The text as a person sees it.
-pub(crate) fn visible(text: &str) -> String {
+pub fn visible(text: &str) -> String {
     uncoloured(text).replace(is_invisible, "").replace(['\u{2010}', '\u{2011}'], "-")
 }
 

@@ -260,7 +260,7 @@ pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): For
     }
     let any_shape = is_confirmed || by_name.contains_key("any shape");
     let (proposals, refusals) = frame.desk.propose(all, any_shape, &mut Known::new()).await;
-    problems.extend(refusals.sentences());
+    problems.extend(refusals.problems().map(|it| it.to_string()));
     if !is_confirmed {
         let warnings = frame.desk.twins_of(&proposals).await;
         return Ok(page(&PreviewPage {

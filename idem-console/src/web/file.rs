@@ -18,8 +18,9 @@ use super::{
 };
 use crate::{
     Refused,
+    decisions::problem::Problem,
     files::{
-        reconcile::{Meaning, Plan, Reading, export, merge_equal},
+        reconcile::{Meaning, Plan, Reading, export},
         sheet::{Encoding, Sheet},
     },
 };
@@ -137,7 +138,7 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
     };
     let decided = plan.decided_calls();
     let proposals = std::mem::take(&mut plan.proposals);
-    let problems = merge_equal(&plan.problems);
+    let problems = Problem::merged(&plan.problems);
     let preview = Preview { proposals, problems, why: String::new() };
     let page = page(&FilePage { frame, text: sheet.text, plan, reading, decided, preview, refusal });
     Ok(if page.status().is_success() { (status, page).into_response() } else { page })

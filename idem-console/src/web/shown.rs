@@ -1,15 +1,8 @@
-//! How the pages show times, numbers, states and the command's sentences.
-
-use crate::text::flag::Flag;
+//! How the pages show times, numbers and states.
 
 /// A time of [`utc`](crate::utc) as people read it.
 pub(super) fn when(utc: &str) -> String {
     utc.trim_end_matches('Z').replace('T', " ")
-}
-
-/// Removes the command's flags from a sentence that the pages share with it.
-pub(super) fn without_flags(sentence: &str) -> String {
-    Flag::ALL.iter().fold(sentence.to_owned(), |text, flag| flag.remove_from(&text))
 }
 
 /// The class of a state's badge.

@@ -196,24 +196,12 @@ async fn an_expired_session_releases_no_order_whose_money_has_come_or_may_come()
 }
 
 #[tokio::test]
-async fn the_audit_finds_each_paid_order_by_the_id_of_its_payment() {
-    use idem_console::__command::{AuditFile, AuditFiles, AuditFlags};
-
+async fn a_paid_order_has_the_id_by_which_an_export_lists_its_payment() {
     let shop = Shop::with_session().await;
     shop.mock.pay(SESSION, Payment::Succeeded).await;
     shop.deliver([event_about(SESSION)]).await;
     let paid = sqlx::query_scalar::<_, String>("SELECT payment FROM orders WHERE state = 'paid'");
-    let paid = paid.fetch_all(shop.app.store.pool()).await.unwrap().join("\n");
-    let file = |text: &str| AuditFile::of(std::io::Cursor::new(text.to_owned()));
-    let files = AuditFiles {
-        export: file("payment_intent_id,gross\npi_1,5.00\n"),
-        booked: file(&paid),
-        accepted: None,
-        expected: Some(file(&paid)),
-        flags: AuditFlags { id_column: "payment_intent_id".to_owned(), ..AuditFlags::default() },
-    };
-    let audit = idem_console::Desk::new(shop.app.store.clone()).audit(files, "idem", |_| {}).await.unwrap();
-    assert_eq!((audit.paid, audit.booked, audit.findings.len()), (1, 1, 0));
+    assert_eq!(paid.fetch_all(shop.app.store.pool()).await.unwrap(), ["pi_1"]);
 }
 
 #[tokio::test]

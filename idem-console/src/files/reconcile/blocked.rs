@@ -8,7 +8,10 @@ use std::{
 use idem_core::admin::{Notes, Stuck};
 
 use super::{Plan, calls::Calls, causes};
-use crate::{Case, Condition, Desk, Refused, desk::open::Coverage, files::sheet::Row, text::format::counted};
+use crate::{
+    Case, Condition, Desk, Refused, decisions::problem::Problem, desk::open::Coverage, files::sheet::Row,
+    text::format::counted,
+};
 
 /// How many operations are read if they only cause a warning.
 const SAMPLE: usize = 1000;
@@ -29,7 +32,7 @@ impl Desk {
 
     /// Returns sentences about the operations of these rows that are not among the `cases`: they are running, or
     /// have not failed often enough to be blocked.
-    pub(super) async fn passed_over(&self, rows: &[Row], cases: &[Case]) -> Result<Vec<String>, Refused> {
+    pub(super) async fn passed_over(&self, rows: &[Row], cases: &[Case]) -> Result<Vec<Problem>, Refused> {
         let (_, now) = self.store.place().await?;
         let known: HashSet<_> = cases.iter().map(|case| case.record.operation).collect();
         let mut running = Vec::new();
@@ -45,18 +48,20 @@ impl Desk {
             }
         });
         let is_whole = visiting.await == Coverage::Whole;
-        let sentence = |name| format!("{name} is running, or has just run; take a new export, and try again");
+        let predicate = "is running, or has just run; take a new export, and try again";
+        let sentence = |name| Problem::Operation { name, predicate: predicate.to_owned() };
         let mut sentences: Vec<_> = matched(rows, &running).into_iter().map(sentence).collect();
         sentences.extend(not_blocked_yet(matched(rows, &not_blocked)));
         if !is_whole {
-            sentences.push("Not all open operations could be compared with the rows".to_owned());
+            sentences
+                .push(Problem::General("Not all open operations could be compared with the rows".to_owned()));
         }
         Ok(sentences)
     }
 }
 
 /// Counts these operations in one sentence, and names each in another.
-fn not_blocked_yet(names: Vec<String>) -> Vec<String> {
+fn not_blocked_yet(names: Vec<String>) -> Vec<Problem> {
     if names.is_empty() {
         return Vec::new();
     }
@@ -65,7 +70,10 @@ fn not_blocked_yet(names: Vec<String>) -> Vec<String> {
         "Rows have the provider keys of {count} not blocked yet, which a file does not settle. Wait until the worker \
         has run them, and try again with a new export, or use `idem settle`"
     );
-    [total].into_iter().chain(names.into_iter().map(|name| format!("{name}: not blocked yet"))).collect()
+    [Problem::General(total)]
+        .into_iter()
+        .chain(names.into_iter().map(|name| Problem::about(name, "not blocked yet")))
+        .collect()
 }
 
 impl Plan {
@@ -73,10 +81,11 @@ impl Plan {
     pub(super) fn name_held(&mut self) {
         for proposal in self.proposals.iter().filter(|it| it.case.is_held()) {
             let name = proposal.case.name();
-            self.problems.push(format!(
-                "{name} stays stopped, so the worker books it only after `idem retry {name}`; first see in \
+            let predicate = format!(
+                "stays stopped, so the worker books it only after `idem retry {name}`; first see in \
                 `idem show {name}` whether the reason for its stop is over"
-            ));
+            );
+            self.problems.push(Problem::Operation { name, predicate });
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{
     others::Other,
 };
 use crate::text::escape::label;
-use crate::text::flag::Flag;
+use crate::text::flag::{Audience, Flag};
 
 /// How many calls a sentence names.
 const NAMED: usize = 3;
@@ -20,25 +20,25 @@ pub(super) const TWO_IDS: &str = "one reference has several ids; if the file has
 pub(super) const EXPORT_THE_OTHER: &str =
     ", or export the row of that call too, so that the filter leaves it out";
 
-pub(super) fn filter() -> String {
-    Flag::Where.after(", or keep the rows of one kind with a filter")
+pub(super) fn filter(audience: Audience) -> String {
+    Flag::Where.after(", or keep the rows of one kind with a filter", audience)
 }
 
-pub(super) fn choose_an_effect() -> String {
-    Flag::Effect.after(". If all kept rows are about one of these effects, say so")
+pub(super) fn choose_an_effect(audience: Audience) -> String {
+    Flag::Effect.after(". If all kept rows are about one of these effects, say so", audience)
 }
 
-pub(super) fn choose_the_effect(effect: &str) -> String {
-    format!(". If all kept rows are about {}, say so{}", label(effect), Flag::Effect)
+pub(super) fn choose_the_effect(effect: &str, audience: Audience) -> String {
+    format!(". If all kept rows are about {}, say so{}", label(effect), Flag::Effect.named_for(audience))
 }
 
-pub(super) fn unknown_kind() -> String {
+pub(super) fn unknown_kind(audience: Audience) -> String {
     format!(
         "it matches only by its reference, which a payment shares with its refund; say which effect the rows are \
          about{}, and either keep only its rows with a filter{} or say that all rows are about it{}",
-        Flag::Effect,
-        Flag::Where,
-        Flag::AllRows
+        Flag::Effect.named_for(audience),
+        Flag::Where.named_for(audience),
+        Flag::AllRows.named_for(audience)
     )
 }
 
@@ -88,7 +88,7 @@ pub(super) fn mixed_file(row: usize, owner: &Other, columns: &Columns<'_>) -> St
         "the file seems to have rows of other calls with these references, since row {row} has the id of {}; {}{}",
         calls(&[owner]),
         use_keys(columns),
-        filter()
+        filter(columns.audience)
     )
 }
 

@@ -8,8 +8,9 @@ use super::{
 };
 use crate::{
     Refused,
-    files::sheet::{Row, Sheet, UNDECODED, Widths, column},
+    files::sheet::{Row, Sheet, Widths, column, undecoded},
     text::escape::label,
+    text::flag::Audience,
 };
 
 const KEYS: [&str; 4] = ["provider key", "idempotency key", "key", "operation"];
@@ -26,6 +27,7 @@ pub(super) struct Columns<'a> {
     pub(super) status: Option<usize>,
     pub(super) result: Option<usize>,
     pub(super) version: Option<usize>,
+    pub(super) audience: Audience,
 }
 
 /// Returns the header, and the rows below it.
@@ -42,7 +44,12 @@ impl Reading {
 }
 
 impl<'a> Columns<'a> {
-    pub(super) fn find(sheet: &'a Sheet, reading: &Reading, calls: &Calls<'_>) -> Result<Self, Refused> {
+    pub(super) fn find(
+        sheet: &'a Sheet,
+        reading: &Reading,
+        calls: &Calls<'_>,
+        audience: Audience,
+    ) -> Result<Self, Refused> {
         let (header, rows) = table(sheet, reading)?;
         let mut above = sheet.rows.iter().take_while(|row| row.number <= header.number);
         if let Some(row) = above.find(|row| row.cells.iter().any(|cell| calls.is_id(cell))) {
@@ -51,7 +58,7 @@ impl<'a> Columns<'a> {
                 row.number
             )));
         }
-        let given = |name: &str| column(header, name).map_err(|why| sheet.refusal(why));
+        let given = |name: &str| column(header, name).map_err(|why| sheet.refusal(why, audience));
         let first_of = |names: &[&str]| names.iter().find_map(|name| column(header, name).ok());
         let places = 0..header.cells.len();
         let key = match &reading.key {
@@ -85,11 +92,13 @@ impl<'a> Columns<'a> {
             status,
             result,
             version: first_of(&[VERSION]),
+            audience,
         };
         columns.check_decoded()?;
         match &reading.filter {
             Some((name, value)) if !rows.iter().any(|row| columns.is_kept(row)) => Err(sheet.refusal(
                 format!("no row has {value:?} in the column {name:?}; give the whole text of a cell"),
+                audience,
             )),
             Some(_) | None => Ok(columns),
         }
@@ -105,7 +114,11 @@ impl<'a> Columns<'a> {
         for row in self.rows {
             let is_undecoded = |at: usize| row.cell(at).contains(char::REPLACEMENT_CHARACTER);
             if let Some((name, _)) = compared.iter().find(|(_, at)| at.is_some_and(is_undecoded)) {
-                return Err(Refused::Decision(format!("row {}: the {name} {UNDECODED}", row.number)));
+                return Err(Refused::Decision(format!(
+                    "row {}: the {name} {}",
+                    row.number,
+                    undecoded(self.audience)
+                )));
             }
         }
         Ok(())

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use super::{Reading, Rows, calls::Calls, causes, columns::Columns, piles::Reasons, remarks::spans};
 use crate::{
-    decisions::batch::{Findings, named},
+    decisions::{
+        batch::{Findings, named},
+        problem::Problem,
+    },
     text::escape::label,
 };
 
@@ -17,7 +20,7 @@ pub(super) fn findings(
     said: &Rows<'_>,
     columns: &Columns<'_>,
     reading: &Reading,
-    problems: &mut Vec<String>,
+    problems: &mut Vec<Problem>,
     reasons: &mut Reasons,
 ) -> Vec<Findings> {
     let (said, mut all): (Vec<_>, _) = (said.iter().collect(), Vec::new());
@@ -31,7 +34,7 @@ pub(super) fn findings(
         let mut problem = |why: &str| {
             // Several calls of a batch can have the same problem.
             if named_problems.insert(why.to_owned()) {
-                problems.push(format!("{}: {why}", named(case, &source)));
+                problems.push(Problem::about(named(case, &source), why));
             }
             reasons.insert(case.record.operation, format!("{source}: {why}"));
         };

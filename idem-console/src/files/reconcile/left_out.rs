@@ -46,7 +46,8 @@ fn ids_of(row: &Row, columns: &Columns<'_>, reading: &Reading) -> Vec<String> {
         Meaning::Happened(result) => Some(result),
         Meaning::NotDone | Meaning::Ignored | Meaning::Unknown => None,
     });
-    let mut results =
-        given.chain([&default]).filter_map(|it| template::fill(it, columns.header, row, columns.rows).ok());
+    let mut results = given
+        .chain([&default])
+        .filter_map(|it| template::fill(it, columns.header, row, columns.rows, columns.audience).ok());
     results.find(template::Filled::has_id).map(|it| it.ids).unwrap_or_default()
 }

@@ -3,7 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::{Meaning, Reading, causes, columns};
-use crate::{Refused, decisions::batch::Proposal, files::sheet::Sheet, lists::operations::Line};
+use crate::{
+    Refused,
+    decisions::{batch::Proposal, problem::Problem},
+    files::sheet::Sheet,
+    lists::operations::Line,
+};
 
 /// What a file would decide.
 #[derive(Default)]
@@ -25,7 +30,7 @@ pub struct Plan {
     /// The number of rows that the filter or their status leaves out.
     pub left_out: usize,
     /// A sentence for each row that cannot be used, and for each operation that its rows do not decide.
-    pub problems: Vec<String>,
+    pub problems: Vec<Problem>,
     /// A sentence about the rows of other operations, of which an export has many.
     pub unmatched: Option<String>,
     /// The number of operations in doubt.

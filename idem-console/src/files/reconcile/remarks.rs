@@ -1,8 +1,8 @@
 //! Collects remarks about the rows of a file, so that rows with the same remark share one sentence.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{files::sheet::Row, text::stored_error::is_operation_name};
+use crate::{decisions::problem::Problem, files::sheet::Row};
 
 /// How many spans of rows a sentence names.
 const SPANS: usize = 200;
@@ -16,8 +16,8 @@ impl Remarks {
         self.0.entry(remark.into()).or_default().insert(row.number);
     }
 
-    pub(super) fn sentences(self) -> impl Iterator<Item = String> {
-        self.0.into_iter().map(|(remark, rows)| format!("{}: {remark}", spans(&Vec::from_iter(rows))))
+    pub(super) fn problems(self) -> impl Iterator<Item = Problem> {
+        self.0.into_iter().map(|(remark, rows)| Problem::about(spans(&Vec::from_iter(rows)), remark))
     }
 }
 
@@ -34,43 +34,4 @@ pub(super) fn spans(rows: &[usize]) -> String {
         (_, 0) => format!("rows {named}"),
         (_, more) => format!("rows {named} and {more} later ones"),
     }
-}
-
-/// Merges the sentences, such as `row 2: why`, whose reasons differ only in the operations that they name.
-pub fn merge_equal(sentences: &[String]) -> Vec<String> {
-    let mut groups: Vec<Vec<(&str, &str)>> = Vec::new();
-    let mut places = HashMap::new();
-    for sentence in sentences {
-        let (subject, why) = sentence.split_once(": ").unwrap_or(("", sentence));
-        let words: Vec<_> = why.split([' ', ',', ';']).filter(|word| !is_operation_name(word)).collect();
-        let at = *places.entry((subject.is_empty(), words)).or_insert(groups.len());
-        match groups.get_mut(at) {
-            Some(group) => group.push((subject, why)),
-            None => groups.push(vec![(subject, why)]),
-        }
-    }
-    groups.iter().filter_map(|group| merged(group)).collect()
-}
-
-fn merged(group: &[(&str, &str)]) -> Option<String> {
-    let ((first, why), others) = group.split_first()?;
-    let subjects = |all: &[(&str, &str)]| {
-        let named: Vec<_> = all.iter().take(SPANS).map(|(subject, _)| *subject).collect();
-        let more = all.len() - named.len();
-        if more > 0 { format!("{} and {more} more", named.join(", ")) } else { named.join(", ") }
-    };
-    Some(if first.is_empty() {
-        // Such a sentence has its operation as its first word, if it has one.
-        let differing = others.iter().filter(|(_, other)| other != why);
-        let names: Vec<_> = differing.filter_map(|(_, other)| other.split_once(' ')).collect();
-        if names.is_empty() {
-            (*why).to_owned()
-        } else {
-            format!("{why}. The same holds for {}", subjects(&names))
-        }
-    } else if others.iter().all(|(_, other)| other == why) {
-        format!("{}: {why}", subjects(group))
-    } else {
-        format!("{first}: {why}. The same holds for {}", subjects(others))
-    })
 }

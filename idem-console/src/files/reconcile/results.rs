@@ -78,7 +78,7 @@ impl Earlier {
     ) -> Result<(), String> {
         let Ok(Some(filled)) = &mut said.says else { return Ok(()) };
         if filled.may_be_rounded && !any_shape {
-            return Err(Flag::AnyShape.after(ROUNDED));
+            return Err(Flag::AnyShape.after(ROUNDED, columns.audience));
         }
         let text_of = |it: &Value| it.as_str().map_or_else(|| it.to_string(), Into::into);
         let is_known = self.results.iter().any(|it| text_of(it) == filled.result);
@@ -95,7 +95,8 @@ impl Earlier {
                 return Err(format!("its result is unlike the earlier ids, and {}", columns.widths.ragged()));
             }
             if let Some(other) = filled.ids.iter().find(|it| !filled.takes_for_id(it)) {
-                return Err(Flag::AnyShape.after(if is_formatted_number(other) { ROUNDED } else { NO_ID }));
+                return Err(Flag::AnyShape
+                    .after(if is_formatted_number(other) { ROUNDED } else { NO_ID }, columns.audience));
             }
         }
 

@@ -84,7 +84,7 @@ impl<'a> Comparison<'a> {
             let helps = about == About::AnyEffect
                 && !disproved.contains(call.effect)
                 && self.decides_with_effect(said, call, case);
-            if helps { causes::choose_the_effect(call.effect) } else { String::new() }
+            if helps { causes::choose_the_effect(call.effect, self.columns.audience) } else { String::new() }
         };
         let mut mixed = None;
         for (call, rows) in rows.iter_mut() {
@@ -237,7 +237,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn filter_advice(&self) -> String {
-        if self.columns.filter.is_none() { causes::filter() } else { String::new() }
+        if self.columns.filter.is_none() { causes::filter(self.columns.audience) } else { String::new() }
     }
 
     /// Says how the filter can show that the row is not about these calls, unless the person has tried that.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Case, Condition,
-    files::sheet::{Row, UNDECODED, is_named},
+    files::sheet::{Row, is_named, undecoded},
     text::provider_ids::{can_be_id, is_formatted_number, is_id, names_an_id},
 };
 
@@ -84,9 +84,10 @@ impl Columns<'_> {
                 self.header,
                 row,
                 self.rows,
+                self.audience,
             )?;
             if filled.result.contains(char::REPLACEMENT_CHARACTER) {
-                return Err(format!("the result {UNDECODED}"));
+                return Err(format!("the result {}", undecoded(self.audience)));
             }
             Ok(Some(filled))
         };
@@ -109,7 +110,7 @@ impl Columns<'_> {
     fn has_result(&self, row: &Row, status: &str, reading: &Reading) -> bool {
         let has_id = |(_, meaning): &(String, Meaning)| {
             matches!(meaning, Meaning::Happened(result)
-                if template::fill(result, self.header, row, self.rows).is_ok_and(|it| it.has_id()))
+                if template::fill(result, self.header, row, self.rows, self.audience).is_ok_and(|it| it.has_id()))
         };
         if own_meaning(status).is_some() && reading.meanings.iter().any(has_id) {
             return true;

@@ -136,7 +136,10 @@ fn several(
         let is_alone = calls.case(*call).is_some_and(|case| case.open().len() == 1);
         is_alone && matched.iter().filter(|it| it.effect == call.effect).count() == 1
     };
-    let way_out =
-        if has_id && matched.iter().any(is_only_one) { causes::choose_an_effect() } else { String::new() };
+    let way_out = if has_id && matched.iter().any(is_only_one) {
+        causes::choose_an_effect(columns.audience)
+    } else {
+        String::new()
+    };
     causes::several_in_doubt(matched, calls, columns) + &way_out
 }

@@ -4,7 +4,7 @@ use std::iter::successors;
 
 use serde_json::Value;
 
-use crate::text::flag::Flag;
+use crate::text::flag::{Audience, Flag};
 use crate::{
     files::sheet::{Row, column},
     text::provider_ids::{RANDOM, can_be_id, ids_in, is_formatted_number, is_id, names_an_id},
@@ -67,7 +67,13 @@ fn field_after(before: &str) -> &str {
 }
 
 /// Replaces each `<name>` by the cell of that column. A cell cannot change the structure of a JSON template.
-pub(super) fn fill(template: &str, header: &Row, row: &Row, rows: &[Row]) -> Result<Filled, String> {
+pub(super) fn fill(
+    template: &str,
+    header: &Row,
+    row: &Row,
+    rows: &[Row],
+    audience: Audience,
+) -> Result<Filled, String> {
     let template = template.trim();
     if template.is_empty() {
         return Err("no column is called result or id; give the result, such as <Charge ID>".to_owned());
@@ -82,7 +88,7 @@ pub(super) fn fill(template: &str, header: &Row, row: &Row, rows: &[Row]) -> Res
         let cell = row.cell(at);
         let is_called_id = names_an_id(header.cell(at));
         if is_damaged(cell) || is_called_id && is_formatted_number(cell) {
-            return Err(Flag::AnyShape.after(ROUNDED));
+            return Err(Flag::AnyShape.after(ROUNDED, audience));
         }
         if is_placeholder(cell) {
             return Err(format!("{name:?} has no value, only a placeholder; fill the cell in"));
@@ -186,7 +192,7 @@ mod tests {
             ("<Long>", Err("has rounded")),
             ("<id>", Err("no column \"id\"")),
         ] {
-            match (fill(template, &header, &cells, &[]).map(|it| it.result), expected) {
+            match (fill(template, &header, &cells, &[], Audience::Command).map(|it| it.result), expected) {
                 (Err(error), Err(cause)) => assert!(error.contains(cause), "{template}: {error}"),
                 (filled, expected) => {
                     assert_eq!(filled.as_deref().ok(), expected.ok(), "{template}: {filled:?}");

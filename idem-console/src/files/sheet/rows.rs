@@ -15,11 +15,11 @@ use crate::Refused;
 const LONGEST_ROW: usize = 64 << 20;
 
 /// The rows that have a filled cell. An error is a [`Refused`], unless the source has failed.
-pub(crate) struct Rows<R>(Parser<Text<R>>);
+pub struct Rows<R>(Parser<Text<R>>);
 
 impl<R: Read> Rows<R> {
     /// Finds the separator of a file whose header may have these `names`.
-    pub(crate) fn open(source: R, encoding: Encoding, names: &[&str]) -> Result<Self, BoxError> {
+    pub fn open(source: R, encoding: Encoding, names: &[&str]) -> Result<Self, BoxError> {
         let text = Text::open(source, encoding).map_err(cause)?;
         let instructed = instructed(text.start());
         let separator = instructed.unwrap_or_else(|| separator_of(text.start(), names));

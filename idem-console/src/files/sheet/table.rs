@@ -7,12 +7,15 @@ use std::{
 
 use idem_core::BoxError;
 
-use super::{Encoding, HEAD, Row, Rows, Widths, split_at_header, widths::usual};
-use crate::{Refused, text::sanitize::visible};
+use super::{Encoding, HEAD, Row, Rows, Widths, encoding_doubt, split_at_header, widths::usual};
+use crate::{
+    Refused,
+    text::{flag::Audience, sanitize::visible},
+};
 
-pub(crate) struct Table<R> {
+pub struct Table<R> {
     rows: Rows<R>,
-    pub(crate) header: Row,
+    pub header: Row,
     /// The rows that were read to find the header, and then one row, so that the last one is known as such.
     ahead: VecDeque<Row>,
     /// The rows so far, by their number of cells.
@@ -26,7 +29,7 @@ struct Seen {
 
 impl<R: Read> Table<R> {
     /// Finds the header, which is the first full row with the most of these names.
-    pub(crate) fn open(source: R, encoding: Encoding, names: &[&str]) -> Result<Self, BoxError> {
+    pub fn open(source: R, encoding: Encoding, names: &[&str]) -> Result<Self, BoxError> {
         let mut rows = Rows::open(source, encoding, names)?;
         let head = rows.by_ref().take(HEAD).collect::<Result<Vec<_>, _>>()?;
         let (header, below) = split_at_header(&head, names)?;
@@ -39,7 +42,7 @@ impl<R: Read> Table<R> {
     }
 
     /// Returns the next row. A row that is wider than most others is refused only at the end of the file.
-    pub(crate) fn next_row(&mut self) -> Result<Option<Row>, BoxError> {
+    pub fn next_row(&mut self) -> Result<Option<Row>, BoxError> {
         loop {
             while self.ahead.len() < 2
                 && let Some(row) = self.rows.next()
@@ -60,13 +63,13 @@ impl<R: Read> Table<R> {
         }
     }
 
-    pub(crate) fn ragged(&self, number: usize) -> Refused {
+    pub fn ragged(&self, number: usize) -> Refused {
         Refused::Decision(format!("row {number}: {}", self.widths_so_far(None).ragged()))
     }
 
     /// Returns the end of a sentence about a word that was not found, if the encoding may be the cause.
-    pub(crate) fn encoding_doubt(&self) -> String {
-        self.rows.text().doubt()
+    pub fn encoding_doubt(&self) -> String {
+        encoding_doubt(self.rows.text().has_undecoded, Audience::Command)
     }
 
     /// A stream knows the usual number of cells only at its end, so until then no row is too wide. `unended_row` is

@@ -8,7 +8,6 @@ use std::{
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use idem_core::error::Invalid;
 
-use super::UNDECODED;
 use crate::Refused;
 
 /// The separator is told from the first piece.
@@ -40,7 +39,7 @@ pub(super) struct Text<R> {
     piece: Cursor<String>,
     /// The last character that was decoded, before the ends of lines were replaced.
     last: Option<char>,
-    has_undecoded: bool,
+    pub(super) has_undecoded: bool,
 }
 
 impl<R: Read> Text<R> {
@@ -91,11 +90,6 @@ impl<R> Text<R> {
     /// Whether the text that was decoded so far ends with a whole line.
     pub(super) fn ends_line(&self) -> bool {
         matches!(self.last, Some('\n' | '\r'))
-    }
-
-    /// Returns the end of a sentence about a word that was not found, if the encoding may be the cause.
-    pub(super) fn doubt(&self) -> String {
-        if self.has_undecoded { format!(". Some of the text {UNDECODED}") } else { String::new() }
     }
 }
 

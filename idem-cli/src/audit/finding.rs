@@ -1,5 +1,6 @@
 //! Says what a finding is, why it has happened, and where to look. No next step moves money.
 
+use idem_console::{__command::label, Desk, Refused};
 use serde::Serialize;
 
 use super::{
@@ -12,37 +13,35 @@ use super::{
     shown,
     sums::Sum,
 };
-use crate::{Desk, Refused, text::escape::label};
 
 /// One id that needs a look, or the export as a whole. These are fields of `idem audit --json`, so their names are stable.
 #[derive(Default, Serialize)]
-#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
-pub struct AuditFinding {
+pub(crate) struct AuditFinding {
     /// `unpaid`, `twice`, `unbooked`, `amount`, `export` or `open`.
-    pub kind: &'static str,
+    pub(super) kind: &'static str,
     /// The row of the export, as a spreadsheet counts.
-    pub row: Option<usize>,
+    pub(super) row: Option<usize>,
     /// For a booked text that is no id, its line.
-    pub line: Option<usize>,
+    pub(super) line: Option<usize>,
     /// The provider's id.
-    pub id: String,
+    pub(super) id: String,
     /// The cause as one word.
-    pub cause: &'static str,
+    pub(super) cause: &'static str,
     /// The cause as a sentence.
-    pub why: String,
+    pub(super) why: String,
     /// The name of the operation that has made the payment.
-    pub name: Option<String>,
+    pub(super) name: Option<String>,
     /// The next step.
-    pub next: String,
+    pub(super) next: String,
     /// If amounts are compared, the sums of this id in each currency.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub sums: Vec<AuditSum>,
+    pub(super) sums: Vec<AuditSum>,
     /// For the kind `export`, the number of missing ids, or that of paid ids.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub count: Option<usize>,
+    pub(super) count: Option<usize>,
     /// The first ten missing ids.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub ids: Vec<String>,
+    pub(super) ids: Vec<String>,
 }
 
 impl AuditFinding {
@@ -58,14 +57,13 @@ impl AuditFinding {
 
 /// The amounts are texts, so that no reader of JSON rounds them.
 #[derive(Serialize)]
-#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
-pub struct AuditSum {
+pub(crate) struct AuditSum {
     /// In capitals, or `None` without `--currency-column`.
-    pub currency: Option<String>,
+    pub(super) currency: Option<String>,
     /// The paid rows less the undone ones.
-    pub paid: String,
+    pub(super) paid: String,
     /// The sum of the lines of `--booked`.
-    pub booked: String,
+    pub(super) booked: String,
 }
 
 impl AuditSum {
@@ -89,47 +87,44 @@ struct Reason(Cause, String, &'static str);
 const BOOKS: &str = "look for the order in your tables";
 const BOTH_PAYMENTS: &str = "compare both payments at the provider";
 
-impl Desk {
-    pub(super) async fn explain(
-        &self,
-        verdict: Verdict<'_>,
-        flags: &AuditFlags,
-        idem: &str,
-    ) -> Result<AuditFinding, Refused> {
-        let (payment, owner, class) = match verdict {
-            Verdict::NoId(line, text) => return Ok(no_id(line, text)),
-            Verdict::RowWithoutId(payment) => return Ok(row_without_id(payment)),
-            Verdict::Payment(payment, owner, class) => (payment, owner, class),
-        };
-        let Reason(cause, why, look) = match (class, owner) {
-            (Class::Unpaid, _) => not_moved(payment),
-            (Class::Undone, _) => undone(payment),
-            (Class::OtherSum, _) => other_sum(payment),
-            (Class::SameCall(other), _) => same_call(other),
-            (Class::OtherScope(first), _) => other_scope(first),
-            (Class::Open, _) => in_progress(),
-            (Class::Unbooked, None) => no_record(flags),
-            (Class::Unbooked, Some(owner)) => ended(owner, self.answered_by(owner).await?),
-        };
-        let name = owner.map(|it| it.id.name());
-        let next = match &name {
-            Some(name) => format!("Run `{idem} show {name}`, and {look}"),
-            // An open call whose reply was lost may have made the payment, and may still book it.
-            None => format!("Run `{idem} doubts --all`, and {look}"),
-        };
-        Ok(AuditFinding { name, ..of_payment(payment, cause, why, next) })
-    }
+pub(super) async fn explain(
+    desk: &Desk,
+    verdict: Verdict<'_>,
+    flags: &AuditFlags,
+    idem: &str,
+) -> Result<AuditFinding, Refused> {
+    let (payment, owner, class) = match verdict {
+        Verdict::NoId(line, text) => return Ok(no_id(line, text)),
+        Verdict::RowWithoutId(payment) => return Ok(row_without_id(payment)),
+        Verdict::Payment(payment, owner, class) => (payment, owner, class),
+    };
+    let Reason(cause, why, look) = match (class, owner) {
+        (Class::Unpaid, _) => not_moved(payment),
+        (Class::Undone, _) => undone(payment),
+        (Class::OtherSum, _) => other_sum(payment),
+        (Class::SameCall(other), _) => same_call(other),
+        (Class::OtherScope(first), _) => other_scope(first),
+        (Class::Open, _) => in_progress(),
+        (Class::Unbooked, None) => no_record(flags),
+        (Class::Unbooked, Some(owner)) => ended(owner, answered_by(desk, owner).await?),
+    };
+    let name = owner.map(|it| it.id.name());
+    let next = match &name {
+        Some(name) => format!("Run `{idem} show {name}`, and {look}"),
+        // An open call whose reply was lost may have made the payment, and may still book it.
+        None => format!("Run `{idem} doubts --all`, and {look}"),
+    };
+    Ok(AuditFinding { name, ..of_payment(payment, cause, why, next) })
+}
 
-    /// Returns who has given the operation its response by a decision.
-    async fn answered_by(&self, owner: &Owner) -> Result<Option<String>, Refused> {
-        if !owner.may_have_decisions {
-            return Ok(None);
-        }
-        let decisions = self.store.records().decisions(&owner.id).await?;
-        let answer =
-            decisions.iter().find(|it| it.operation == owner.operation && it.decision == "completed");
-        Ok(answer.map(|it| it.decided.by().to_owned()))
+/// Returns who has given the operation its response by a decision.
+async fn answered_by(desk: &Desk, owner: &Owner) -> Result<Option<String>, Refused> {
+    if !owner.may_have_decisions {
+        return Ok(None);
     }
+    let decisions = desk.store().records().decisions(&owner.id).await?;
+    let answer = decisions.iter().find(|it| it.operation == owner.operation && it.decision == "completed");
+    Ok(answer.map(|it| it.decided.by().to_owned()))
 }
 
 fn of_payment(payment: &Payment, cause: Cause, mut why: String, next: String) -> AuditFinding {

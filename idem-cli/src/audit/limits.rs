@@ -6,9 +6,8 @@ use std::{
     path::Path,
 };
 
+use idem_console::{__command::refused, Refused};
 use idem_core::BoxError;
-
-use crate::{Refused, refused::refused};
 
 const BYTES: u64 = 2 << 30;
 pub(super) const EXPORT_ROWS: usize = 10_000_000;
@@ -16,8 +15,7 @@ pub(super) const LIST_LINES: usize = 20_000_000;
 const REMEDY: &str = "audit a shorter period";
 
 /// One file of an audit, which is read once, from its start to its end.
-#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
-pub struct AuditFile {
+pub(crate) struct AuditFile {
     source: Box<dyn Read + Send>,
     /// How many more bytes it may have.
     room: u64,
@@ -25,7 +23,7 @@ pub struct AuditFile {
 
 impl AuditFile {
     /// Takes a stream whose length is not known.
-    pub fn of(source: impl Read + Send + 'static) -> Self {
+    pub(crate) fn of(source: impl Read + Send + 'static) -> Self {
         Self { source: Box::new(source), room: BYTES }
     }
 
@@ -33,7 +31,7 @@ impl AuditFile {
     ///
     /// # Errors
     /// The file cannot be opened, or is too large. The text has its path.
-    pub fn open(path: &Path) -> Result<Self, BoxError> {
+    pub(crate) fn open(path: &Path) -> Result<Self, BoxError> {
         let failed = |error: io::Error| format!("{}: {error}", path.display());
         let file = File::open(path).map_err(failed)?;
         if file.metadata().map_err(failed)?.len() > BYTES {

@@ -6,6 +6,10 @@ use std::{
     sync::Arc,
 };
 
+use idem_console::{
+    __command::{Row, Table, can_be_id, is_formatted_number, is_id, refused},
+    Refused,
+};
 use idem_core::BoxError;
 
 use super::{
@@ -14,12 +18,6 @@ use super::{
     limits, listed,
     payment::{Entry, Payment},
     shown,
-};
-use crate::{
-    Refused,
-    files::sheet::{Row, Table},
-    refused::refused,
-    text::provider_ids::{can_be_id, is_formatted_number, is_id},
 };
 
 pub(super) const REWRITTEN: &str =

@@ -6,6 +6,10 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
+use idem_console::{
+    __command::{refused, values_in},
+    Desk, Refused,
+};
 use idem_core::{
     Fingerprint, KeyId,
     admin::{Filter, Recorded},
@@ -14,7 +18,6 @@ use idem_core::{
 };
 
 use super::export::Export;
-use crate::{Desk, Refused, refused::refused, text::provider_ids::values_in};
 
 const PAGE: u32 = 500;
 /// How many unreadable records are named.
@@ -67,36 +70,34 @@ struct Call {
     keys: Vec<ProviderKey>,
 }
 
-impl Desk {
-    /// Reads the records to their end, however many there are.
-    pub(super) async fn find_owners(
-        &self,
-        export: &Export,
-        effects: &[String],
-        progress: &mut (dyn FnMut(usize) + Send),
-    ) -> Result<Owners, Refused> {
-        let mut owners = Owners::default();
-        owners.evidence.resize_with(export.payments.len(), Evidence::default);
-        let mut filter = Filter::default();
-        filter.limit = PAGE;
-        loop {
-            let page = self.store.list_records(&filter).await?;
-            for record in &page.records {
-                if let Some(value) = record.sealed().first() {
-                    return refused(format!(
-                        "{} cannot be audited, because {value}. Give that key with --keyring or IDEM_KEYRING",
-                        record.id.name()
-                    ));
-                }
-                owners.read(record, export, effects);
+/// Reads the records to their end, however many there are.
+pub(super) async fn find_owners(
+    desk: &Desk,
+    export: &Export,
+    effects: &[String],
+    progress: &mut (dyn FnMut(usize) + Send),
+) -> Result<Owners, Refused> {
+    let mut owners = Owners::default();
+    owners.evidence.resize_with(export.payments.len(), Evidence::default);
+    let mut filter = Filter::default();
+    filter.limit = PAGE;
+    loop {
+        let page = desk.store().list_records(&filter).await?;
+        for record in &page.records {
+            if let Some(value) = record.sealed().first() {
+                return refused(format!(
+                    "{} cannot be audited, because {value}. Give that key with --keyring or IDEM_KEYRING",
+                    record.id.name()
+                ));
             }
-            for name in page.unreadable {
-                owners.note_unreadable(name);
-            }
-            progress(owners.records);
-            let Some(next) = page.next else { return Ok(owners) };
-            filter.before = next;
+            owners.read(record, export, effects);
         }
+        for name in page.unreadable {
+            owners.note_unreadable(name);
+        }
+        progress(owners.records);
+        let Some(next) = page.next else { return Ok(owners) };
+        filter.before = next;
     }
 }
 

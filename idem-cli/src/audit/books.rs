@@ -8,6 +8,7 @@ use std::{
     io::Read,
 };
 
+use idem_console::__command::can_be_id;
 use idem_core::BoxError;
 
 use super::{
@@ -16,7 +17,6 @@ use super::{
     id_list::{self, Fields, Item, Skipped},
     shown,
 };
-use crate::text::provider_ids::can_be_id;
 
 #[derive(Default)]
 pub(super) struct Books {

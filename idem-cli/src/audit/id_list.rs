@@ -2,6 +2,10 @@
 
 use std::{io::Read, mem};
 
+use idem_console::{
+    __command::{Encoding, Row, Rows, is_formatted_number, is_id, is_nothing, visible},
+    Refused,
+};
 use idem_core::BoxError;
 
 use super::{
@@ -9,14 +13,6 @@ use super::{
     columns::currency,
     export::{REWRITTEN, is_rewritten},
     limits, listed, shown,
-};
-use crate::{
-    Refused,
-    files::sheet::{Encoding, Row, Rows},
-    text::{
-        provider_ids::{is_formatted_number, is_id, is_nothing},
-        sanitize::visible,
-    },
 };
 
 const UNDECODED: &str = "the text is not UTF-8; save the list as CSV in UTF-8";

@@ -2,6 +2,10 @@
 
 use std::{collections::HashSet, hash::BuildHasher as _, io::Read};
 
+use idem_console::{
+    __command::{can_be_id, is_id, is_nothing},
+    Refused,
+};
 use idem_core::BoxError;
 
 use super::{
@@ -10,10 +14,6 @@ use super::{
     export::Export,
     id_list::{self, Fields, Item},
     shown,
-};
-use crate::{
-    Refused,
-    text::provider_ids::{can_be_id, is_id, is_nothing},
 };
 
 const CHECK: &str = "Check the export's period, --id-column and --where";

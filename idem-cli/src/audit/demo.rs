@@ -2,30 +2,29 @@
 
 use std::{fmt::Write as _, io::Cursor};
 
-use idem_core::{BoxError, admin::Filter};
+use idem_console::Desk;
+use idem_core::{BoxError, admin::Filter, store::State};
 
-use crate::{
-    Desk,
-    files::audit::{AuditFile, AuditFiles, AuditFlags},
-};
+use super::{AuditFile, AuditFiles, AuditFlags};
 
 impl AuditFiles {
-    /// Makes the files up from the records of the [`Demo`](crate::Demo).
-    ///
-    /// # Errors
-    /// None that a user can cause.
-    pub async fn of_demo(desk: &Desk) -> Result<Self, BoxError> {
+    /// Makes the files up from the records of the [`Demo`](idem_console::Demo).
+    pub(crate) async fn of_demo(desk: &Desk) -> Result<Self, BoxError> {
         let mut filter = Filter::default();
         filter.route = Some("POST /charges".to_owned());
         filter.limit = 1000;
-        let records = desk.store.list_records(&filter).await?.records;
+        let records = desk.store().list_records(&filter).await?.records;
         let mut export = "id,status,key\n".to_owned();
         let mut booked = String::new();
-        for case in desk.cases(records).await?.iter().rev() {
-            let Some(number) = case.record.id.key().as_str().strip_prefix("order-") else { continue };
-            let key = case.record.provider_key("charge").hex();
+        for record in records.iter().rev() {
+            let Some(number) = record.id.key().as_str().strip_prefix("order-") else { continue };
+            let key = record.provider_key("charge").hex();
             let id = format!("ch_{number}");
-            match (number, case.summary().status) {
+            let status = match &record.state {
+                State::Completed { response, .. } => Some(response.status()),
+                State::InProgress | State::Failed { .. } => None,
+            };
+            match (number, status) {
                 // The row of the first was never written, and the reply of the second was lost.
                 ("2205" | "1041", _) => writeln!(export, "{id},succeeded,{key}")?,
                 // These are the stories of the incident, which share one id.

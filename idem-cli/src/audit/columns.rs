@@ -2,16 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use idem_console::__command::{Audience, Row, column, undecoded, visible};
 use rust_decimal::Decimal;
 
 use super::{
     AuditFlags,
     amount::{self, Money},
     shown,
-};
-use crate::{
-    files::sheet::{Row, UNDECODED, column},
-    text::sanitize::visible,
 };
 
 /// What a row does to the payment with its id.
@@ -118,7 +115,7 @@ impl Columns {
         let of_payment = [&self.id].into_iter().chain(&self.key).chain(&self.amounts).chain(&self.currency);
         let mut compared = self.status.iter().chain(of_payment.filter(|_| movement != Movement::Neither));
         match compared.find(|at| row.cell(**at).contains(char::REPLACEMENT_CHARACTER)) {
-            Some(at) => Err(format!("its cell number {} {UNDECODED}", at + 1)),
+            Some(at) => Err(format!("its cell number {} {}", at + 1, undecoded(Audience::Command))),
             None => Ok(()),
         }
     }
