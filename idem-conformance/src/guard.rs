@@ -1,12 +1,13 @@
 //! Runs a trial of a store, which may panic or hang.
 
-use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use futures_util::FutureExt as _;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
     bench::PATIENCE,
+    panics::message,
     trail::{TRAIL, Trail},
 };
 
@@ -19,12 +20,6 @@ pub(crate) async fn guarded<T>(trail: &Arc<Trail>, trial: impl Future<Output = T
         }
         Err(_) => Err(format!("not answered within {PATIENCE:?}")),
     }
-}
-
-/// The message of a panic.
-pub(crate) fn message(panic: &(dyn Any + Send)) -> Option<&str> {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied())
 }
 
 #[expect(clippy::expect_used, reason = "a test that gets no runtime fails")]

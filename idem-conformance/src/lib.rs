@@ -69,19 +69,23 @@
         feature = "postgres",
         feature = "redis-cache",
         feature = "sqlite",
+        feature = "suites",
         feature = "testcontainers",
         feature = "testing"
     )),
     allow(rustdoc::broken_intra_doc_links, reason = "some lead to features that are off")
 )]
 
+#[cfg(feature = "suites")]
 #[expect(
     clippy::expect_used,
     clippy::wildcard_enum_match_arm,
     reason = "a case fails by panicking when the answer is not the one that it needs"
 )]
 mod bench;
+#[cfg(feature = "suites")]
 pub mod benchmark;
+#[cfg(feature = "suites")]
 #[expect(
     clippy::expect_used,
     clippy::indexing_slicing,
@@ -89,44 +93,64 @@ pub mod benchmark;
     reason = "a case fails by panicking when the answer is not the one that it needs"
 )]
 mod cases;
+#[cfg(feature = "suites")]
 mod fault;
+#[cfg(feature = "suites")]
 mod guard;
 mod harness;
+#[cfg(feature = "suites")]
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod inbox;
+#[cfg(feature = "suites")]
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod jobs;
+#[cfg(feature = "suites")]
 mod judge;
+#[cfg(feature = "suites")]
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod lifecycle;
+#[cfg(feature = "suites")]
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod lifecycle_messages;
+#[cfg(feature = "suites")]
 #[expect(
     clippy::expect_used,
     clippy::indexing_slicing,
     reason = "a history is test code, and its own constants are valid"
 )]
 pub mod linear;
+#[cfg(feature = "suites")]
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod listing;
+#[cfg(feature = "suites")]
 #[expect(
     clippy::expect_used,
     clippy::indexing_slicing,
     reason = "a walk is test code, and its own constants are valid"
 )]
 pub mod lockstep;
+#[cfg(feature = "suites")]
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod outbox;
+#[cfg(any(feature = "suites", feature = "testing"))]
+mod panics;
+#[cfg(feature = "suites")]
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod search;
+#[cfg(feature = "suites")]
 mod seed;
+#[cfg(feature = "suites")]
 mod step;
+#[cfg(feature = "suites")]
 mod suite;
+#[cfg(feature = "suites")]
 mod tally;
 #[cfg(feature = "testing")]
 #[expect(clippy::future_not_send, reason = "a test runs in one task, so its values need not be `Send`")]
 pub mod testing;
+#[cfg(feature = "suites")]
 mod trail;
+#[cfg(feature = "suites")]
 #[expect(
     clippy::expect_used,
     reason = "a case fails by panicking when the answer is not the one that it needs"
@@ -134,7 +158,9 @@ mod trail;
 pub mod transactions;
 
 pub use async_trait::async_trait;
+#[cfg(feature = "suites")]
 pub use cases::Case;
+#[cfg(feature = "suites")]
 pub use fault::{Call, Delayed, Faulty, Held};
 #[cfg(all(feature = "testcontainers", feature = "postgres"))]
 pub use harness::container::postgres::PostgresContainer;
@@ -151,7 +177,10 @@ pub use harness::redis::RedisHarness;
 #[cfg(feature = "sqlite")]
 pub use harness::sqlite::SqliteHarness;
 pub use harness::{Harness, Tables};
+#[cfg(feature = "suites")]
 #[doc(hidden)]
 pub use suite::run_alone as __run_alone;
+#[cfg(feature = "suites")]
 pub use suite::{cases, run_case};
+#[cfg(feature = "suites")]
 pub use tally::Tally;

@@ -20,8 +20,9 @@ use tokio::sync::Barrier;
 use crate::{
     Harness,
     bench::{MARGIN, similar_names},
+    panics::lock,
     suite::group,
-    trail::{lock, shown},
+    trail::shown,
 };
 
 /// Longer than every lease and backoff of a relay.

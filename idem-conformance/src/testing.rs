@@ -52,7 +52,11 @@ mod store;
 mod trial;
 mod writes;
 
-use std::{panic::AssertUnwindSafe, sync::Mutex};
+use std::{
+    io::{self, Write as _},
+    panic::AssertUnwindSafe,
+    sync::Mutex,
+};
 
 use futures_util::FutureExt as _;
 use idem_core::BoxError;
@@ -68,7 +72,6 @@ pub use crate::RedisContainer;
 pub use crate::RedisHarness;
 #[cfg(feature = "sqlite")]
 pub use crate::SqliteHarness;
-use crate::trail::Trail;
 pub use crate::{Harness, Tables};
 use plan::{Plan, Point};
 pub use provider::{Provider, ProviderError, Quirk};
@@ -118,7 +121,8 @@ pub async fn crash_test<H: Harness>(
         }
     }
     if let Some(skipped) = skipped {
-        Trail::of("crash_test").say(skipped);
+        // Not `eprintln!`, whose output the test runner shows only after a failure.
+        let _ = writeln!(io::stderr(), "crash_test: {skipped}");
     }
     if let Some(route) = usual.stored_route.as_ref().filter(|_| usual.has_worker) {
         assert!(
@@ -146,7 +150,7 @@ async fn play<H: Harness>(
     let verdict = match AssertUnwindSafe(Box::pin(test(&trial))).catch_unwind().await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(format!("the test returned an error: {error}")),
-        Err(panic) => Some(crate::guard::message(&*panic).unwrap_or("the test panicked").to_owned()),
+        Err(panic) => Some(crate::panics::message(&*panic).unwrap_or("the test panicked").to_owned()),
     };
     // This also follows a failed assertion, since it may find the cause. The stage keeps what it finds.
     let checked = AssertUnwindSafe(Box::pin(trial.check_jobs())).catch_unwind().await;

@@ -6,12 +6,14 @@ use std::{
     io::{self, Write as _},
     iter::successors,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use idem_core::error::StoreError;
+
+use crate::panics::lock;
 
 tokio::task_local! {
     pub(crate) static TRAIL: Arc<Trail>;
@@ -92,11 +94,6 @@ impl Trail {
 pub(crate) fn causes(error: &dyn Error) -> String {
     let causes: Vec<_> = successors(Some(error), |&it| it.source()).map(ToString::to_string).collect();
     causes.join(": ")
-}
-
-/// Ignores poisoning, since a case fails by panicking.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Shows a name that the suite has made up. Spaces and accents stay visible, and a long name is shortened.

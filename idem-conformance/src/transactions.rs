@@ -22,7 +22,7 @@ use idem_core::{
 };
 use tokio::sync::oneshot;
 
-use crate::{Harness, bench, suite::group, trail::lock};
+use crate::{Harness, bench, panics::lock, suite::group};
 use takeover::{
     step_of_a_replaced_owner_is_lost, step_outlasts_its_lease, transaction_of_a_replaced_owner_is_lost,
     transaction_outlasts_its_lease, transaction_that_stalls_frees_the_key,

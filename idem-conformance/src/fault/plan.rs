@@ -14,7 +14,7 @@ use idem_core::{
 use tokio::sync::oneshot;
 
 use super::{Call, Landing};
-use crate::trail::lock;
+use crate::panics::lock;
 
 /// The remaining faults, and the calls so far.
 #[derive(Debug, Default)]

@@ -21,7 +21,8 @@ use super::harness::{Hooks, JobHarness};
 use crate::{
     bench::PATIENCE,
     bench::{LEASE, RETENTION},
-    trail::{Trail, lock},
+    panics::lock,
+    trail::Trail,
 };
 
 pub(super) const HOUR: Duration = Duration::from_hours(1);

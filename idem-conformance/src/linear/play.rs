@@ -15,8 +15,9 @@ use super::plan::{Answers, Fault, Move};
 use crate::{
     Delayed, Faulty,
     fault::same_claim,
+    panics::lock,
     step::{Reply, Step},
-    trail::{TRAIL, Trail, lock},
+    trail::{TRAIL, Trail},
 };
 
 /// One call of a history. Its start and end are counters, not times: a call that returned at 7 was over before another call began

@@ -24,7 +24,7 @@ use super::{
     stage::{Stage, Turn},
     store::Watched,
 };
-use crate::trail::lock;
+use crate::panics::lock;
 use client::Returned;
 
 /// One run of a test, with an empty store and at most one fault.

@@ -10,7 +10,7 @@ use std::{
 
 use tokio::task::coop;
 
-use crate::{harness::Tables, trail::lock};
+use crate::{harness::Tables, panics::lock};
 
 pub(super) struct Writes {
     tables: Tables,

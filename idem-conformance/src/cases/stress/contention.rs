@@ -17,8 +17,8 @@ use tokio::task::yield_now;
 use super::{is_overload, large_request, spawn};
 use crate::{
     bench::{Bench, Deadline, LEASE, RETENTION},
+    panics::lock,
     step::{Reply, Step},
-    trail::lock,
 };
 
 const CALLERS: usize = 8;

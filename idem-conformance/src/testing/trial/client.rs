@@ -17,11 +17,11 @@ use tokio::{join, select, task::unconstrained, time::timeout};
 use super::Trial;
 use crate::{
     Harness,
+    panics::lock,
     testing::{
         plan::{Fault, Point},
         stage::{Turn, job_name},
     },
-    trail::lock,
 };
 
 pub(super) const RETRIES: usize = 3;

@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use super::{Trial, client::TURN_WITHIN};
 use crate::{
     Harness,
+    panics::lock,
     testing::stage::{self, Queued, job_name},
-    trail::lock,
 };
 
 /// The outbox of a trial's service.
