@@ -1,6 +1,6 @@
 //! A shop that sends its customers to the provider's page. `docs/guides/checkout.md` explains it.
 //!
-//! `tests/handlers/checkout` tests these files, also on Postgres. No real provider was called.
+//! `tests/servers/handlers/checkout` tests these files, also on Postgres. No real provider was called.
 //!
 //! ```text
 //! cargo run --example checkout

@@ -6,7 +6,7 @@
 //! (`docs/guides/old-clients.md`).
 //!
 //! A real service also registers a reconciliation for each call of the bank, as `examples/reconciliation.rs` does.
-//! `tests/handlers/existing` tests these files, also on Postgres.
+//! `tests/servers/handlers/existing` tests these files, also on Postgres.
 //!
 //! ```text
 //! cargo run --example existing_app

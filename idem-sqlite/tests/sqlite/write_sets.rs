@@ -1,4 +1,4 @@
-//! Write sets share a commit, and each ends as if it had run alone. `tests/write_sets` has the tests that
+//! Write sets share a commit, and each ends as if it had run alone. `tests/servers/write_sets` has the tests that
 //! hold for Postgres too.
 
 mod dying_thread;

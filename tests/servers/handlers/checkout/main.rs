@@ -8,23 +8,23 @@
 /// The example without its `main.rs`, and the tests.
 macro_rules! shop_and_tests {
     () => {
-        #[path = "../../../examples/checkout/app.rs"]
+        #[path = "../../../../examples/checkout/app.rs"]
         mod app;
-        #[path = "../../../examples/checkout/checkout.rs"]
+        #[path = "../../../../examples/checkout/checkout.rs"]
         mod checkout;
-        #[path = "../../../examples/checkout/deadline.rs"]
+        #[path = "../../../../examples/checkout/deadline.rs"]
         mod deadline;
-        #[path = "../../../examples/checkout/fulfil.rs"]
+        #[path = "../../../../examples/checkout/fulfil.rs"]
         mod fulfil;
-        #[path = "../../../examples/checkout/mock.rs"]
+        #[path = "../../../../examples/checkout/mock.rs"]
         mod mock;
-        #[path = "../../../examples/checkout/outcome.rs"]
+        #[path = "../../../../examples/checkout/outcome.rs"]
         mod outcome;
-        #[path = "../../../examples/checkout/remote.rs"]
+        #[path = "../../../../examples/checkout/remote.rs"]
         mod remote;
-        #[path = "../../../examples/checkout/routes.rs"]
+        #[path = "../../../../examples/checkout/routes.rs"]
         mod routes;
-        #[path = "../../../examples/checkout/webhook.rs"]
+        #[path = "../../../../examples/checkout/webhook.rs"]
         mod webhook;
 
         mod crashes;

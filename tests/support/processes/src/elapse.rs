@@ -1,6 +1,6 @@
 //! Lets time pass for the tables of a Postgres store. The functions panic if a table is missing.
 
-#[path = "../../../idem-conformance/src/harness/postgres/clock.rs"]
+#[path = "../../../../idem-conformance/src/harness/postgres/clock.rs"]
 mod clock;
 
 use std::time::Duration;

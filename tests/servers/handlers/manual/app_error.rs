@@ -50,7 +50,7 @@ impl IntoResponse for AppError {
 fn the_type_is_that_of_the_guide() {
     let (_, rest) = include_str!("app_error.rs").split_once("begins.\n").unwrap();
     let (code, _) = rest.split_once("// The guide's code ends").unwrap();
-    assert!(include_str!("../../../docs/guides/resume.md").contains(code));
+    assert!(include_str!("../../../../docs/guides/resume.md").contains(code));
 }
 
 #[tokio::test]

@@ -66,7 +66,7 @@ fn the_compiler_names_the_correction_of_a_mistake_in_a_service() {
 /// Every mark in this folder, `//~ E0000`. It is at the end of the wrong line, or alone on the line before.
 fn marked() -> BTreeSet<Error> {
     let mut marks = BTreeSet::new();
-    for entry in fs::read_dir(Path::new(ROOT).join("misuse")).unwrap() {
+    for entry in fs::read_dir(Path::new(ROOT).join("servers/misuse")).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();
         for (line, text) in (1..).zip(fs::read_to_string(&path).unwrap().lines()) {
@@ -98,7 +98,7 @@ fn messages(misuse: &str) -> String {
     rustc.args(
         "--edition 2024 --test --crate-name misuse --error-format json --emit metadata --cfg".split(' '),
     );
-    rustc.arg(misuse).arg("misuse/main.rs").arg("--out-dir").arg(SCRATCH);
+    rustc.arg(misuse).arg("servers/misuse/main.rs").arg("--out-dir").arg(SCRATCH);
     for (name, file) in built() {
         rustc.arg("--extern").arg(format!("{name}={}", file.display()));
         rustc.arg("-L").arg(file.parent().expect("it is in a folder"));

@@ -1,7 +1,7 @@
 //! Lets a test be written once for SQLite and Postgres. Never published.
 //!
 //! The test is a function that is generic over [`TestStore`], and `on_both!` runs it on each store. [`Bank`] is a provider
-//! for its effects, and [`shop::Shop`] is a whole service. `tests/both_stores.rs` is a short example.
+//! for its effects, and [`shop::Shop`] is a whole service. `tests/servers/both_stores.rs` is a short example.
 
 #![expect(
     clippy::unwrap_used,

@@ -14,21 +14,21 @@
 /// The example without its `main.rs`, and the tests.
 macro_rules! shop_and_tests {
     () => {
-        #[path = "../../../examples/existing_app/app.rs"]
+        #[path = "../../../../examples/existing_app/app.rs"]
         mod app;
-        #[path = "../../../examples/existing_app/auth.rs"]
+        #[path = "../../../../examples/existing_app/auth.rs"]
         mod auth;
-        #[path = "../../../examples/existing_app/handlers.rs"]
+        #[path = "../../../../examples/existing_app/handlers.rs"]
         mod handlers;
-        #[path = "../../../examples/existing_app/old_handlers.rs"]
+        #[path = "../../../../examples/existing_app/old_handlers.rs"]
         mod old_handlers;
-        #[path = "../../../examples/existing_app/old_keys.rs"]
+        #[path = "../../../../examples/existing_app/old_keys.rs"]
         mod old_keys;
-        #[path = "../../../examples/existing_app/repository.rs"]
+        #[path = "../../../../examples/existing_app/repository.rs"]
         mod repository;
-        #[path = "../../../examples/existing_app/routes.rs"]
+        #[path = "../../../../examples/existing_app/routes.rs"]
         mod routes;
-        #[path = "../../../examples/existing_app/sqlite_repository.rs"]
+        #[path = "../../../../examples/existing_app/sqlite_repository.rs"]
         mod sqlite_repository;
 
         use self::{

@@ -1,6 +1,6 @@
 //! The example that needs servers. It asserts its own result.
 
-#[path = "../../examples/postgres_redis.rs"]
+#[path = "../../../examples/postgres_redis.rs"]
 #[expect(dead_code, reason = "its `main` only reads the URLs")]
 mod postgres_redis;
 

@@ -7,7 +7,7 @@
 )]
 #![expect(clippy::duplicate_mod, reason = "the same tests on two stores, which share no trait")]
 
-#[path = "../../idem-sqlite/tests/sqlite/write_sets/running.rs"]
+#[path = "../../../idem-sqlite/tests/sqlite/write_sets/running.rs"]
 mod running;
 
 #[path = "."]
