@@ -21,16 +21,18 @@
 
 mod api;
 mod broker;
-#[expect(dead_code, reason = "the other example uses more of an answer")]
-#[path = "../../charges/src/client.rs"]
-mod client;
+#[path = "../../charges/src"]
+mod charges {
+    use super::READY;
+
+    #[expect(dead_code, reason = "the other example uses more of an answer")]
+    pub(crate) mod client;
+    pub(crate) mod gateway;
+    pub(crate) mod process;
+}
 mod consumer;
 mod demo;
-#[path = "../../charges/src/gateway.rs"]
-mod gateway;
 mod parts;
-#[path = "../../charges/src/process.rs"]
-mod process;
 mod provider;
 mod relay;
 mod shopper;
@@ -38,6 +40,7 @@ mod verdict;
 
 use std::{net::SocketAddr, path::PathBuf};
 
+use charges::{client, gateway, process};
 use clap::{CommandFactory as _, Parser, Subcommand};
 use idem::BoxError;
 use tokio::io::AsyncReadExt as _;

@@ -4,7 +4,6 @@
 mod dying_thread;
 mod kills;
 mod model;
-mod running;
 mod waiting;
 
 use std::{
@@ -36,7 +35,7 @@ use crate::{
     rig::{HOUR, ORDER, Rig, answer, claim, request},
     watched::Watched,
 };
-use running::Running;
+use idem_test_helpers::Running;
 
 const KEYED_ORDER: &str = "INSERT INTO orders VALUES (NULL, $1)";
 const SOUND: &str = "DELETE FROM orders WHERE id = 0";

@@ -7,10 +7,6 @@
 )]
 #![expect(clippy::duplicate_mod, reason = "the same tests on two stores, which share no trait")]
 
-#[path = "../../../idem-sqlite/tests/sqlite/write_sets/running.rs"]
-mod running;
-
-#[path = "."]
 mod postgres {
     use idem::{PostgresStore as Store, testing::PostgresHarness as Harness};
 
@@ -26,7 +22,7 @@ mod postgres {
     }
 }
 
-#[path = "."]
+#[path = "postgres"]
 mod sqlite {
     use idem::{SqliteStore as Store, testing::SqliteHarness as Harness};
 

@@ -10,7 +10,6 @@
 mod provider;
 mod stop;
 
-#[path = "."]
 mod postgres {
     type Store = idem::PostgresStore;
     mod fee;
@@ -24,7 +23,7 @@ mod postgres {
     }
 }
 
-#[path = "."]
+#[path = "postgres"]
 mod sqlite {
     type Store = idem::SqliteStore;
     mod fee;

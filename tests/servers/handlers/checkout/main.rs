@@ -8,34 +8,34 @@
 /// The example without its `main.rs`, and the tests.
 macro_rules! shop_and_tests {
     () => {
-        #[path = "../../../../examples/checkout/app.rs"]
-        mod app;
-        #[path = "../../../../examples/checkout/checkout.rs"]
-        mod checkout;
-        #[path = "../../../../examples/checkout/deadline.rs"]
-        mod deadline;
-        #[path = "../../../../examples/checkout/fulfil.rs"]
-        mod fulfil;
-        #[path = "../../../../examples/checkout/mock.rs"]
-        mod mock;
-        #[path = "../../../../examples/checkout/outcome.rs"]
-        mod outcome;
-        #[path = "../../../../examples/checkout/remote.rs"]
-        mod remote;
-        #[path = "../../../../examples/checkout/routes.rs"]
-        mod routes;
-        #[path = "../../../../examples/checkout/webhook.rs"]
-        mod webhook;
+        #[path = "../../../../examples/checkout"]
+        mod example {
+            use super::{Connection, Store};
 
-        mod crashes;
-        mod shop;
-        mod webhooks;
-        mod wrong_releases;
+            pub(super) mod app;
+            pub(super) mod checkout;
+            pub(super) mod deadline;
+            pub(super) mod fulfil;
+            pub(super) mod mock;
+            pub(super) mod outcome;
+            pub(super) mod remote;
+            pub(super) mod routes;
+            pub(super) mod webhook;
+        }
+
+        use example::*;
+
+        #[path = "cases"]
+        mod cases {
+            use super::*;
+
+            pub(super) mod crashes;
+            pub(super) mod shop;
+            pub(super) mod webhooks;
+            pub(super) mod wrong_releases;
+        }
     };
 }
 
-// With a path, each of these finds its children in this folder.
-#[path = "on_postgres.rs"]
 mod on_postgres;
-#[path = "on_sqlite.rs"]
 mod on_sqlite;

@@ -14,41 +14,40 @@
 /// The example without its `main.rs`, and the tests.
 macro_rules! shop_and_tests {
     () => {
-        #[path = "../../../../examples/existing_app/app.rs"]
-        mod app;
-        #[path = "../../../../examples/existing_app/auth.rs"]
-        mod auth;
-        #[path = "../../../../examples/existing_app/handlers.rs"]
-        mod handlers;
-        #[path = "../../../../examples/existing_app/old_handlers.rs"]
-        mod old_handlers;
-        #[path = "../../../../examples/existing_app/old_keys.rs"]
-        mod old_keys;
-        #[path = "../../../../examples/existing_app/repository.rs"]
-        mod repository;
-        #[path = "../../../../examples/existing_app/routes.rs"]
-        mod routes;
-        #[path = "../../../../examples/existing_app/sqlite_repository.rs"]
-        mod sqlite_repository;
+        #[path = "../../../../examples/existing_app"]
+        mod example {
+            use super::Store;
 
-        use self::{
-            app::*, auth::*, handlers::*, old_handlers::*, repository::*, routes::*, sqlite_repository::*,
+            pub(super) mod app;
+            pub(super) mod auth;
+            pub(super) mod handlers;
+            pub(super) mod old_handlers;
+            pub(super) mod old_keys;
+            pub(super) mod repository;
+            pub(super) mod routes;
+            pub(super) mod sqlite_repository;
+        }
+
+        use example::{
+            app::*, auth::*, handlers::*, old_handlers::*, repository::*, routes::*, sqlite_repository::*, *,
         };
 
-        mod access;
-        mod crashes;
-        mod from_repeatable;
-        mod mishaps;
-        mod old_clients;
-        mod other_routes;
-        mod rig;
-        mod rules;
+        #[path = "cases"]
+        mod cases {
+            use super::*;
+
+            pub(super) mod access;
+            pub(super) mod crashes;
+            pub(super) mod from_repeatable;
+            pub(super) mod mishaps;
+            pub(super) mod old_clients;
+            pub(super) mod other_routes;
+            pub(super) mod rig;
+            pub(super) mod rules;
+        }
     };
 }
 
 mod actix;
-// With a path, each of these finds its children in this folder.
-#[path = "on_postgres.rs"]
 mod on_postgres;
-#[path = "on_sqlite.rs"]
 mod on_sqlite;

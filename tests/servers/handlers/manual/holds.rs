@@ -1,12 +1,16 @@
 //! The handlers of `examples/holds`, with a provider that can fail.
 
-#[path = "../../../../examples/holds/answer.rs"]
-mod answer;
-#[path = "../../../../examples/holds/rental.rs"]
-mod rental;
-#[path = "../../../../examples/holds/ticket.rs"]
-mod ticket;
+#[path = "../../../../examples/holds"]
+mod example {
+    pub(super) mod answer;
+    pub(super) mod rental;
+    pub(super) mod ticket;
+
+    use super::*;
+}
 
 mod provider;
 mod rentals;
 mod seats;
+
+use example::{answer, rental, ticket};

@@ -6,11 +6,13 @@ mod memory;
 mod names;
 pub mod outbox;
 pub mod panics;
+mod running;
 mod twists;
 
 pub use hooked::{Hook, Hooked};
 pub use memory::folder_in_memory;
 pub use names::name_of;
+pub use running::Running;
 
 /// How often a test repeats something slow: `all` times if `IDEM_ROUNDS` is `all`, and otherwise `few` times.
 pub fn rounds<T>(few: T, all: T) -> T {

@@ -65,7 +65,7 @@ mod watchdog;
 pub use database::Database;
 pub use elapse::{elapse, elapse_all};
 pub use idem_test_helpers::{
-    Hook, Hooked, emit, folder_in_memory, name_of, panics, postgres_twist, race_rounds, rounds,
+    Hook, Hooked, Running, emit, folder_in_memory, name_of, panics, postgres_twist, race_rounds, rounds,
 };
 pub use nats::{Nats, nats};
 pub use plan::{Fault, Planned, contains};

@@ -42,9 +42,13 @@ mod tell;
 #[cfg(test)]
 mod tests;
 #[expect(dead_code, unused_imports, reason = "the model has no HTTP, no notes and no misuse")]
-#[path = "../../../../idem-core/src/verdict.rs"]
-mod verdict;
+#[path = "../../../../idem-core/src"]
+mod engine {
+    pub(crate) mod verdict;
+}
 mod world;
+
+use engine::verdict;
 
 use std::process::ExitCode;
 

@@ -1,9 +1,10 @@
 //! The service as it stands.
 
-#[path = "../cases/mod.rs"]
 mod cases;
-mod dates;
-mod program;
+mod on_sqlite {
+    mod dates;
+    mod program;
+}
 
 use std::time::Duration;
 

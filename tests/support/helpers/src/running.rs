@@ -10,13 +10,14 @@ use idem_core::{
 use tokio::{sync::oneshot, task::JoinHandle};
 
 /// A run whose work waits for the test.
-pub(crate) struct Running {
+#[derive(Debug)]
+pub struct Running {
     result: oneshot::Sender<Result<Completed, Error>>,
     run: JoinHandle<Result<Answer, RunError<BoxError>>>,
 }
 
 impl Running {
-    pub(crate) async fn start(store: impl KeyStore, key: &str) -> (Self, Operation) {
+    pub async fn start(store: impl KeyStore, key: &str) -> (Self, Operation) {
         let (hand_over, operation) = oneshot::channel();
         let (result, ended) = oneshot::channel::<Result<Completed, Error>>();
         let work = async move |op: Operation| {
@@ -32,7 +33,7 @@ impl Running {
     }
 
     /// Lets the work return this result, and checks that the engine agrees with it.
-    pub(crate) async fn end(self, result: Result<Completed, Error>) -> Result<(), ErrorKind> {
+    pub async fn end(self, result: Result<Completed, Error>) -> Result<(), ErrorKind> {
         let outcome = result.as_ref().map(|_| ()).map_err(Error::kind);
         drop(self.result.send(result));
         let answer = self.run.await.unwrap();

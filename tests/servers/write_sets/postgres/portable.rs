@@ -16,7 +16,7 @@ use idem_test_kit::name_of;
 use sqlx::{Database, Encode, Type, encode::IsNull};
 
 use super::{Harness, Store, harness, store_of};
-use crate::running::Running;
+use idem_test_support::Running;
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 const ORDER: &str = "INSERT INTO orders VALUES ($1)";

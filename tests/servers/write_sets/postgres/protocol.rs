@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem::{Effect, StoredResponse, error::ErrorKind};
 
 use super::{harness, store_of};
-use crate::running::Running;
+use idem_test_support::Running;
 
 /// Ends a charged operation with this statement, which gets one value. Also returns how often it was tried.
 async fn book(sql: &'static str) -> (Result<(), ErrorKind>, i64) {

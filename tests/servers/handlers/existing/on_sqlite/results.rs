@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sqlx::SqlitePool;
 
 use super::{
+    cases::rig::{Rig, restock, send},
     commit, refuse,
-    rig::{Rig, restock, send},
 };
 
 #[derive(Clone, Serialize, Deserialize)]
