@@ -4,12 +4,12 @@ pub(crate) mod canonical;
 pub(crate) mod checkpoint;
 pub(crate) mod digest;
 pub mod error;
+pub(crate) mod error_text;
 pub mod fingerprint;
 pub(crate) mod key;
 pub(crate) mod keyring;
 pub(crate) mod policy;
 pub(crate) mod provider_key;
 pub(crate) mod response;
-pub(crate) mod sentence;
 #[doc(hidden)]
 pub mod trace_context;

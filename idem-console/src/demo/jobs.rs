@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use idem_core::{
     BoxError, JobName, KeyId, Scope,
     admin::copy::StoredMessage,
-    store::{__private::Sentence, Record},
+    store::{__private::ErrorText, Record},
 };
 use uuid::Uuid;
 
@@ -45,7 +45,7 @@ pub(super) fn queued(orders: &[&Record], now: SystemTime) -> Result<Vec<StoredMe
         it.due_at = if tries > 0 { now + MINUTE } else { it.created_at };
         it.tries = tries;
         let id = KeyId::new(Scope::new(format!("{}{name}", Scope::JOB_PREFIX))?, key.parse()?);
-        it.error = (tries > 0).then(|| format!("{}: {}{cause}", id.name(), Sentence::Retry));
+        it.error = (tries > 0).then(|| format!("{}: {}{cause}", id.name(), ErrorText::Retry));
         it.dead_at = (tries == 20).then(|| now - MINUTE * (20 - number));
         messages.push(it);
     }

@@ -1,6 +1,6 @@
 //! Reads the error that is stored with a message or an operation. No other module knows the core's sentences.
 
-use idem_core::store::__private::Sentence;
+use idem_core::store::__private::ErrorText;
 
 use super::{error_pattern::Pattern, format::counted};
 
@@ -18,7 +18,7 @@ impl<'a> Cause<'a> {
         match stored.split_once(": ") {
             Some((name, rest)) if job_of_topic(topic).is_some() && is_operation_name(name) => {
                 // The advice to run the job again is for a program.
-                let text = rest.strip_prefix(&Sentence::Retry.to_string()).unwrap_or(rest);
+                let text = rest.strip_prefix(&ErrorText::Retry.to_string()).unwrap_or(rest);
                 Self { stored, name: Some(name), text }
             }
             Some(_) | None => Self { stored, name: None, text: stored },
@@ -36,7 +36,7 @@ impl<'a> Cause<'a> {
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
-        self.text.starts_with(&Sentence::LeftOut.to_string())
+        self.text.starts_with(&ErrorText::LeftOut.to_string())
     }
 
     /// Returns whether `--error` with this text selects the message. A part of the name would match by
@@ -84,7 +84,7 @@ impl<'a> ErrorFilter<'a> {
 
 /// Returns the last failure of an operation without the words that every unknown outcome has.
 pub(crate) fn without_advice(failure: &str) -> String {
-    failure.replacen(&format!("{}: ", Sentence::MayBeDone), "", 1)
+    failure.replacen(&format!("{}: ", ErrorText::MayBeDone), "", 1)
 }
 
 /// The same for people, without the marks around the name of its effect.
@@ -105,7 +105,7 @@ pub(crate) fn is_operation_name(word: &str) -> bool {
 
 /// The id of a key of encryption is what a person needs, so no group hides it.
 fn names_a_key(error: &str) -> bool {
-    error.starts_with(&format!("the message{}", Sentence::Sealed))
+    error.starts_with(&format!("the message{}", ErrorText::Sealed))
 }
 
 /// Replaces each number by `#`, so that errors that differ in a port or a size are one group.

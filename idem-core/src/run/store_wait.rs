@@ -105,14 +105,14 @@ impl Run {
 /// stops, or no transaction of the store makes progress for a whole lease. In that case the run itself may be
 /// the obstacle, for example because its handler holds a connection.
 #[derive(Clone)]
-pub struct Patience {
+pub struct TransactionWait {
     run: Arc<Run>,
     must_commit: bool,
     since: Instant,
     last_progress: Instant,
 }
 
-impl Patience {
+impl TransactionWait {
     pub(crate) fn of(run: &Arc<Run>, progress: &Progress) -> Self {
         let now = Instant::now();
         Self { run: Arc::clone(run), must_commit: progress.must_commit(), since: now, last_progress: now }
@@ -176,8 +176,8 @@ impl Patience {
     }
 }
 
-impl fmt::Debug for Patience {
+impl fmt::Debug for TransactionWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Patience").field("is_owed", &self.must_commit).finish_non_exhaustive()
+        f.debug_struct("TransactionWait").field("is_owed", &self.must_commit).finish_non_exhaustive()
     }
 }

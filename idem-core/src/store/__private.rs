@@ -14,14 +14,14 @@ pub use crate::{
         watermarks::{DueTimes, Walked, Watermarks},
     },
     run::{
-        store_wait::Patience,
+        store_wait::TransactionWait,
         transaction::{StepTransaction, run_step},
     },
-    values::sentence::Sentence,
+    values::error_text::ErrorText,
 };
 pub use mounts::check_mount;
 #[cfg(not(all(test, idem_schedules)))]
-pub use runtime::Home;
+pub use runtime::CreatingThread;
 
 /// Creates the error of an optional method that a store lacks.
 pub fn unsupported(method: &'static str) -> StoreError {

@@ -26,7 +26,7 @@ mod sources;
 
 use std::{fmt, iter::once, sync::Arc};
 
-use super::sentence::Sentence;
+use super::error_text::ErrorText;
 use crate::error::{StoreError, StoreErrorKind};
 use key::Key;
 
@@ -179,7 +179,7 @@ impl SealedValue {
 
 impl fmt::Display for SealedValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the {}{}{}", self.field, Sentence::Sealed, self.key_id)
+        write!(f, "the {}{}{}", self.field, ErrorText::Sealed, self.key_id)
     }
 }
 

@@ -1,6 +1,4 @@
 //! The pool of the store's own connections, which occupy slots of the application's pool.
-//!
-//! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 pub(super) mod call;
 mod catalogue;
@@ -175,7 +173,7 @@ impl Connections {
 
     /// The runtime for a task that other callers wait for.
     pub(crate) fn runtime(&self) -> Handle {
-        self.server().home.runtime()
+        self.server().creating_thread.runtime()
     }
 
     pub(crate) fn job_commits(&self) -> &JobCommits {

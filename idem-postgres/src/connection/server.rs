@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use idem_core::store::__private::Home;
+use idem_core::store::__private::CreatingThread;
 use sqlx::postgres::{PgConnectOptions, PgPool};
 use tokio::{sync::Mutex, time::Instant};
 
@@ -48,7 +48,7 @@ pub(crate) struct Server {
     /// The application's pool.
     pub(crate) pool: PgPool,
     /// Chooses the runtime on which connections are opened and shared tasks run.
-    pub(crate) home: Home,
+    pub(crate) creating_thread: CreatingThread,
     pub(super) call_timeout: Duration,
     pub(crate) standby: Standby,
     pub(super) roles: Roles,
@@ -72,7 +72,7 @@ impl Server {
         let standby = Standby::new(call_timeout);
         Self {
             pool: pool.clone(),
-            home: Home::here(),
+            creating_thread: CreatingThread::here(),
             call_timeout,
             standby,
             roles: Roles::default(),

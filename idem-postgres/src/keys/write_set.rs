@@ -1,6 +1,6 @@
 //! A completion whose statements are known in advance, so that waiting operations can share one transaction.
 //!
-//! `Patience` decides how long a run keeps trying to begin its transaction.
+//! `TransactionWait` decides how long a run keeps trying to begin its transaction.
 
 use std::{
     fmt,
@@ -12,7 +12,7 @@ use idem_core::{
     engine::Completed,
     error::{StoreError, StoreErrorKind},
     outbox::{Message, MessageCounter},
-    store::__private::Patience,
+    store::__private::TransactionWait,
 };
 use sqlx::{Execute, Postgres};
 
@@ -119,16 +119,17 @@ impl WriteSet {
         // If a job is queued, the relays of these connections are woken after the commit.
         let to_wake = messages.iter().any(Message::is_job).then(|| store.connections.clone());
         let messages = messages.into_iter().map(|message| counter.for_outbox(message)).collect();
-        let (patience, sent) = (operation.patience(), Arc::new(OnceLock::new()));
-        let (mut repeats, again) = (0..MAX_REPEATS, (store.clone(), patience.clone(), Arc::clone(&sent)));
+        let (transaction_wait, sent) = (operation.transaction_wait(), Arc::new(OnceLock::new()));
+        let (mut repeats, again) =
+            (0..MAX_REPEATS, (store.clone(), transaction_wait.clone(), Arc::clone(&sent)));
         let again = move || {
-            let (store, patience, sent) = again.clone();
+            let (store, transaction_wait, sent) = again.clone();
             let writes: Arc<Writes> = repeats.next().and(sent.get().cloned())?;
-            Some(async move { writes.commit_alone(&store, patience).await })
+            Some(async move { writes.commit_alone(&store, transaction_wait).await })
         };
         let commit = |response| async move {
             let writes = Writes { claim, deferred, statements, messages, response, retention };
-            sent.get_or_init(|| Arc::new(writes)).commit(&store, patience).await
+            sent.get_or_init(|| Arc::new(writes)).commit(&store, transaction_wait).await
         };
         let completed = operation.complete_or_repeat(response, commit, again).await?;
         if let Some(connections) = to_wake {
@@ -169,25 +170,29 @@ impl Writes {
     async fn commit(
         self: &Arc<Self>,
         store: &PostgresStore,
-        mut patience: Patience,
+        mut transaction_wait: TransactionWait,
     ) -> Result<(), StoreError> {
-        let shared = patience.during(store.write_sets.commit(self)).await;
+        let shared = transaction_wait.during(store.write_sets.commit(self)).await;
         match shared.map(|committed| committed.map_err(|failure| failure.into_error(COMMITTING))) {
             // The shared transaction got no connection.
             Some(Err(error))
                 if error.kind() == StoreErrorKind::Unavailable
-                    && patience.tries_again(&error, true).await => {}
+                    && transaction_wait.tries_again(&error, true).await => {}
             Some(committed) => return committed,
             None => {}
         }
-        Box::pin(self.commit_alone(store, patience)).await
+        Box::pin(self.commit_alone(store, transaction_wait)).await
     }
 
     /// Does what a handler does with [`PostgresStore::begin`], and again after a deadlock or a lost
     /// connection.
-    async fn commit_alone(&self, store: &PostgresStore, mut patience: Patience) -> Result<(), StoreError> {
+    async fn commit_alone(
+        &self,
+        store: &PostgresStore,
+        mut transaction_wait: TransactionWait,
+    ) -> Result<(), StoreError> {
         loop {
-            let mut fenced_tx = FencedTx::begin(store, &self.claim, "", None, &mut patience).await?;
+            let mut fenced_tx = FencedTx::begin(store, &self.claim, "", None, &mut transaction_wait).await?;
             let lost = fenced_tx.tx.lost();
             let sent = tokio::select! {
                 biased;
@@ -203,7 +208,7 @@ impl Writes {
                 Err(WriteError::Permanent(error)) => return Err(error),
                 Err(WriteError::Transient(error)) => {
                     drop(fenced_tx);
-                    if !patience.tries_again(&error, false).await {
+                    if !transaction_wait.tries_again(&error, false).await {
                         return Err(error);
                     }
                 }

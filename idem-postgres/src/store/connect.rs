@@ -161,10 +161,13 @@ fn reopen_in_shared_runtime(pool: PgPoolOptions, server: Arc<OnceLock<Weak<Serve
     pool.after_connect(move |connection, _| {
         // `is_left` holds if the caller is in a single-threaded runtime, on another thread than the one that
         // created the store. Only then does `open` use the process's shared runtime.
-        let server = server.get().and_then(Weak::upgrade).filter(|server| server.home.is_left());
+        let server = server.get().and_then(Weak::upgrade).filter(|server| server.creating_thread.is_left());
         Box::pin(async move {
             let Some(server) = server else { return Ok(()) };
-            let shared = server.home.open(PgConnection::connect_with(&server.pool.connect_options())).await?;
+            let shared = server
+                .creating_thread
+                .open(PgConnection::connect_with(&server.pool.connect_options()))
+                .await?;
             drop(mem::replace(connection, shared).close().await);
             Ok(())
         })

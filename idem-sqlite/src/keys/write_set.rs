@@ -1,7 +1,7 @@
 //! A completion whose statements are known in advance, so that waiting operations can share one transaction.
 //!
 //! An *attempt* commits the write set in such a shared transaction, a *group*, or else alone. The engine asks
-//! for a *repeat* if the outcome of an attempt was unknown, and it turns out to be rolled back. `Patience`
+//! for a *repeat* if the outcome of an attempt was unknown, and it turns out to be rolled back. `TransactionWait`
 //! decides how long a run keeps trying to begin its transaction.
 
 use std::{
@@ -15,7 +15,7 @@ use idem_core::{
     engine::Completed,
     error::{StoreError, StoreErrorKind},
     outbox::{Message, MessageCounter},
-    store::{__private::Patience, Claim},
+    store::{__private::TransactionWait, Claim},
 };
 use sqlx::{Execute, Sqlite};
 
@@ -135,14 +135,15 @@ impl WriteSet {
         let messages = messages.into_iter().map(|message| counter.for_outbox(message)).collect();
         let writes = Arc::new(Writes { operation: counter.operation(), statements, messages });
         let retention = operation.retention();
-        let patience = operation.patience();
+        let transaction_wait = operation.transaction_wait();
 
         // Only the first attempt is given the response as it is stored. So it builds the `Completion`, and
         // leaves that in a slot for the repeats.
         let slot: Arc<OnceLock<Arc<Completion>>> = Arc::new(OnceLock::new());
         let slot_for_repeats = Arc::clone(&slot);
         let first_attempt = move |response| {
-            let completion = Completion { store, claim, writes, has_job, response, retention, patience };
+            let completion =
+                Completion { store, claim, writes, has_job, response, retention, transaction_wait };
             let completion = Arc::clone(slot.get_or_init(|| Arc::new(completion)));
             Box::pin(completion.commit())
         };
@@ -186,7 +187,7 @@ struct Completion {
     has_job: bool,
     response: StoredResponse,
     retention: Duration,
-    patience: Patience,
+    transaction_wait: TransactionWait,
 }
 
 impl Completion {
@@ -200,35 +201,38 @@ impl Completion {
     }
 
     async fn commit_in_group_or_alone(&self) -> Result<(), StoreError> {
-        let mut patience = self.patience.clone();
+        let mut transaction_wait = self.transaction_wait.clone();
         if self.writes.is_sharable() {
             let leases = &self.store.queue.leases;
             if let Outcome::Done(result) =
-                leases.keep_during(&self.claim, self.join_group(&mut patience)).await
+                leases.keep_during(&self.claim, self.join_group(&mut transaction_wait)).await
             {
                 return result.map(drop);
             }
         }
-        Box::pin(self.commit_alone(patience)).await
+        Box::pin(self.commit_alone(transaction_wait)).await
     }
 
     /// Joins a group, and another one if that got no write lock, for as long as the run may wait.
-    async fn join_group(&self, patience: &mut Patience) -> Outcome {
+    async fn join_group(&self, transaction_wait: &mut TransactionWait) -> Outcome {
         let SqliteStore { database, queue, .. } = &self.store;
         loop {
             let before = database.commits();
-            let outcome = patience.during(queue.join(self.call(), Some(Arc::clone(&self.writes)))).await;
+            let outcome =
+                transaction_wait.during(queue.join(self.call(), Some(Arc::clone(&self.writes)))).await;
             let Outcome::Done(Err(error)) = &outcome else { return outcome };
             let has_moved = database.commits() != before;
-            if error.kind() != StoreErrorKind::Unavailable || !patience.tries_again(error, has_moved).await {
+            if error.kind() != StoreErrorKind::Unavailable
+                || !transaction_wait.tries_again(error, has_moved).await
+            {
                 return outcome;
             }
         }
     }
 
     /// Does what a handler does with [`SqliteStore::begin`].
-    async fn commit_alone(&self, patience: Patience) -> Result<(), StoreError> {
-        let mut tx = HandlerTx::begin(&self.store, &self.claim, "", patience).await?;
+    async fn commit_alone(&self, transaction_wait: TransactionWait) -> Result<(), StoreError> {
+        let mut tx = HandlerTx::begin(&self.store, &self.claim, "", transaction_wait).await?;
         if !self.writes.is_sharable() {
             // A pragma outlasts its transaction, even after a rollback.
             tx.write.close_at_end();

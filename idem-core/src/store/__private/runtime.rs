@@ -21,9 +21,9 @@ thread_local! {
 
 /// The thread that has created a store, by which the store chooses a runtime for each caller.
 #[derive(Clone, Copy, Debug)]
-pub struct Home(ThreadId);
+pub struct CreatingThread(ThreadId);
 
-impl Home {
+impl CreatingThread {
     /// Remembers the current thread.
     pub fn here() -> Self {
         Self(thread::current().id())

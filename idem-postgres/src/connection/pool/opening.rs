@@ -1,6 +1,4 @@
 //! Opens the store's own connections.
-//!
-//! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 use std::{
     convert::Infallible,
@@ -220,7 +218,7 @@ impl Opener {
         &self,
         connector: &PgPool,
     ) -> Result<(PoolConnection<Postgres>, bool), sqlx::Error> {
-        let mut connection = self.server.home.open(Box::pin(connector.acquire())).await?;
+        let mut connection = self.server.creating_thread.open(Box::pin(connector.acquire())).await?;
         connection.close_on_drop();
         let inspection = |may_switch: &str| {
             AssertSqlSafe(format!(

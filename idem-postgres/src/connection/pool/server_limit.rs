@@ -1,6 +1,4 @@
 //! Copes with a server that allows fewer connections than the application's pool has slots.
-//!
-//! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 use std::{sync::Arc, time::Duration};
 
@@ -48,7 +46,7 @@ impl Server {
     /// Takes a connection of the pool. Once sqlx has decided to open a connection, it silently repeats a
     /// refused attempt until its timeout, and overlooks the connections that come free.
     pub(crate) async fn acquire(self: &Arc<Self>) -> Result<PoolConnection<Postgres>, sqlx::Error> {
-        let acquire = || self.home.open(self.pool.acquire());
+        let acquire = || self.creating_thread.open(self.pool.acquire());
         let second = async {
             self.refuses_beside_idle().await;
             Box::pin(acquire()).await
@@ -77,7 +75,7 @@ impl Server {
             }
             if self.last_limit_probe.renew_after(PROBE_EVERY) {
                 let server = Arc::clone(self);
-                self.home.runtime().spawn(async move { server.probe_unless_running().await });
+                self.creating_thread.runtime().spawn(async move { server.probe_unless_running().await });
             }
         }
     }

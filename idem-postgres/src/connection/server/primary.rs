@@ -1,6 +1,4 @@
 //! The identity of the primary, which is the time of its start, and what the store does when it changes.
-//!
-//! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -47,7 +45,7 @@ impl Server {
     pub(crate) fn ask_for_primary(self: &Arc<Self>) {
         if self.last_primary_probe.renew_after(self.reply_timeout()) {
             let server = Arc::clone(self);
-            self.home.runtime().spawn(async move { server.probe_unless_running().await });
+            self.creating_thread.runtime().spawn(async move { server.probe_unless_running().await });
         }
     }
 }

@@ -62,7 +62,7 @@ enum State {
     /// The call waits for this renewal.
     Held(BoxFuture<'static, Result<Moment, Error>>),
     /// The call continues beside [`Run::keep_renewing`].
-    Thawed(BoxFuture<'static, Error>),
+    Renewing(BoxFuture<'static, Error>),
 }
 
 impl Guard<'_> {
@@ -73,9 +73,9 @@ impl Guard<'_> {
             if let State::Held(renewal) = &mut self.state {
                 self.last_poll = ready!(renewal.as_mut().poll(context))?;
                 let renewing = Arc::clone(self.run).keep_renewing(self.began, self.last_poll);
-                self.state = State::Thawed(Box::pin(renewing));
+                self.state = State::Renewing(Box::pin(renewing));
             }
-            if let State::Thawed(renewing) = &mut self.state
+            if let State::Renewing(renewing) = &mut self.state
                 && let Poll::Ready(refusal) = renewing.as_mut().poll(context)
             {
                 return Poll::Ready(Err(refusal));
@@ -128,7 +128,7 @@ impl Run {
         .await
     }
 
-    /// Renews the lease of a thawed call until its `max_execution`, since the heartbeat may have given up.
+    /// Renews the lease of a call after a freeze until its `max_execution`, since the heartbeat may have given up.
     /// Returns only if the store refuses. A silent store does not stop the call, as for any slow call.
     async fn keep_renewing(self: Arc<Self>, began: Moment, renewed: Moment) -> Error {
         let span = self.policy.lease_span();

@@ -5,7 +5,7 @@ use std::fmt;
 /// A part of an error that is stored with a message or an operation. Stores hold these bytes from earlier
 /// releases, so they must never change.
 #[derive(Clone, Copy, Debug)]
-pub enum Sentence {
+pub enum ErrorText {
     /// How `JobError::Retry` begins. Its cause follows.
     Retry,
     /// What stands between the name of a sealed value and the id of its key.
@@ -16,7 +16,7 @@ pub enum Sentence {
     MayBeDone,
 }
 
-impl fmt::Display for Sentence {
+impl fmt::Display for ErrorText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Retry => "the job is not done; run it again with the same key: ",
@@ -29,17 +29,17 @@ impl fmt::Display for Sentence {
 
 #[cfg(test)]
 mod tests {
-    use super::Sentence;
+    use super::ErrorText;
     use crate::values::keyring::SealedValue;
 
     #[test]
     fn the_sentences_keep_the_bytes_that_earlier_releases_have_stored() {
-        assert_eq!(Sentence::Retry.to_string(), "the job is not done; run it again with the same key: ");
+        assert_eq!(ErrorText::Retry.to_string(), "the job is not done; run it again with the same key: ");
         assert_eq!(
-            Sentence::LeftOut.to_string(),
+            ErrorText::LeftOut.to_string(),
             "the job is not done, and its cause is left out because of encryption"
         );
-        assert_eq!(Sentence::MayBeDone.to_string(), "the effect may have been done");
+        assert_eq!(ErrorText::MayBeDone.to_string(), "the effect may have been done");
         let sealed = SealedValue { field: "message", key_id: "3fa9c1d2".to_owned() };
         assert_eq!(sealed.to_string(), "the message is sealed with the key 3fa9c1d2");
     }
