@@ -62,7 +62,8 @@
 //! cases, for stores whose transactions can carry an operation, and so have [`outbox!`], [`jobs!`],
 //! [`inbox!`], [`search!`], [`listing!`], [`lifecycle!`] and [`lifecycle_messages!`]. [`Faulty`] loses,
 //! delays and fails the calls of any store. Use it to test code that uses a store.
-
+//!
+#![doc = include_str!("optional.md")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
     not(all(

@@ -48,7 +48,10 @@ pub trait Admin: KeyStore {
     ///
     /// The step that deletes a row has to check its conditions again. A store never deletes an unpublished
     /// message, and may keep the tombstone of a dead letter, so that a repeated erase finds that message.
-    /// After a batch that is not full, a store with an outbox calls [`measure`](crate::outbox::measure).
+    /// If another call is using a row, a sweep may leave that row for the next sweep.
+    ///
+    /// After a batch that is not full, a store with an outbox awaits [`measure`](crate::outbox::measure) in
+    /// its caller's task. Otherwise no alert can detect that no relay is running.
     ///
     /// # Errors
     /// `Unavailable`, `Unknown`, `Corrupt`, `Invalid`.
@@ -76,6 +79,9 @@ pub trait Admin: KeyStore {
     /// The token grows, so that no late write of the old owner succeeds. The same atomic step adds an entry
     /// to the log of [`decisions`](Self::decisions). A repeated decision returns `Ok` and adds no entry.
     ///
+    /// A decision that resumes an operation lets the next claim take it over, unless its point has
+    /// `keeps_doubt`. Such a point only notes an operator's stop or retry, and the operation stays in doubt.
+    ///
     /// # Errors
     /// `ClaimLost`: the record has changed since it was seen, or its lease is not over. `Invalid`: the number
     /// of a resumption is not one above the record's, HTTP does not allow the response, or the decision would
@@ -91,6 +97,9 @@ pub trait Admin: KeyStore {
     /// Returns the logged decisions about this key, over all its operations, the oldest first.
     ///
     /// The log outlives the record. Neither a sweep nor a new operation removes an entry.
+    ///
+    /// It has every decision with its name and reason unchanged, even many about one operation. Two decisions
+    /// in the same instant are both kept, in either order.
     ///
     /// # Errors
     /// The errors of [`stuck`](Self::stuck).

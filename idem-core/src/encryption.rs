@@ -2,7 +2,7 @@
 //!
 //! Give a [`Keyring`] to the store, and use that store everywhere. The stores for Postgres and SQLite take
 //! it in `connect_encrypted` or in their settings, and [`Encrypted`] wraps any other. Only creating a keyring needs the feature
-//! `encryption`. `docs/guides/encryption.md` says what stays plain, and how to rotate keys.
+//! `encryption`. `docs/guides/stored-data.md` says what stays plain, and how to rotate keys.
 //!
 //! ```
 //! # #[cfg(all(feature = "__test", feature = "encryption"))] {
@@ -21,6 +21,12 @@
 //!
 //! A delayed job needs its encryption key until it is due, even after `Job::cancel`, so a yearly job keeps an
 //! old key in use for a year.
+//!
+//! # The command and the console
+//!
+//! The `idem` command reads the keyring from `--keyring FILE`, or from the same environment variables as
+//! `Keyring::from_env`. Leave out `strict` to work on a plaintext record. A search by content decrypts every
+//! record, so it is slow in a large table. Logs and the command show only a key's id, which has 8 hex digits.
 
 mod admin;
 mod keys;

@@ -164,12 +164,19 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
 
     /// Returns whether the next claim may come without [`needs_sync`](ClaimRequest::needs_sync), which saves a
     /// wait for the disk. The default is `false`. The engine asks before each claim.
+    ///
+    /// For such a claim, the store may commit a new record without waiting for the disk or a standby. Other
+    /// claims have to see that record at once, and its next durable write has to make it durable too. All
+    /// other outcomes are as without this hint.
     fn takes_unsynced_claims(&self) -> bool {
         false
     }
 
     /// Returns whether a claim may carry a [start record](ClaimRequest::start_record), which saves a commit.
     /// The default is `false`, and a wrapper that has to see each checkpoint keeps it.
+    ///
+    /// The store may write the start record as the first checkpoint of a new record, with its rule for
+    /// repeats, and then returns its point in the claim. Otherwise it ignores it.
     fn takes_start_records(&self) -> bool {
         false
     }

@@ -55,6 +55,34 @@ use window_size::WindowSize;
 /// of your scripts cancels waiting commits sooner. If your standby takes longer than 500 ms, grant the role
 /// or raise `call_timeout`.
 ///
+/// If a hook of your pool sets another role, such as a tenant's, grant `pg_read_all_stats` to that role too.
+/// `check` does not detect a missing grant on such a role.
+///
+/// # Connection poolers
+///
+/// The store detects a pooler, and reports it in the log and in `idem check`. It then keeps up to half of its
+/// pool for itself. Without a pooler it reserves up to two connections. Under load it takes more, and keeps
+/// those for five seconds unless the pool needs them back.
+///
+/// If the pools of all processes are too large, Postgres refuses connections. The store then logs the refusal
+/// and waits for a connection that its pool already has, but requests can get 503, and your own calls to the
+/// pool can time out. A full `PgBouncer` in session mode makes the extra connections wait, so requests stall
+/// and then get 503. Other poolers, such as Supavisor, refuse them, and the store's error then has the
+/// pooler's message.
+///
+/// Behind a pooler, the store cannot limit the wait for a table lock, such as the one that `VACUUM FULL`
+/// takes. The store closes the connection after 5 s, but the Postgres backend keeps waiting, and such backends
+/// can use up `max_connections`. With `client_connection_check_interval = 1s` on the server, they exit when
+/// their client disconnects.
+///
+/// # Row-level security on idem's tables
+///
+/// Row-level security without a policy works if the store's role owns the tables or has `BYPASSRLS`. So must
+/// the role of your monitoring, unless each table has a policy that lets it read: `idem --check`, `idem audit`
+/// and `idem find` exit with 1 for a role that can see no row. If a policy applies, they only warn that it may
+/// hide rows. To keep the tables from a host's public API, a new store can instead use a schema of its own,
+/// with [`Settings::schema`].
+///
 /// # Roles and search paths
 ///
 /// The search path does not affect the store's statements. But if a hook of your pool sets it when the store
@@ -64,6 +92,11 @@ use window_size::WindowSize;
 /// store runs its own statements as the login role. If the login role cannot see the record either, the
 /// operation is listed as blocked. After you first grant a role to a running service, one transaction may
 /// fail, and its retry succeeds.
+///
+/// If idem's tables exist only in a schema that your role is not allowed to use, the store could create empty
+/// tables in `public`, and so forget every key. Instead, it refuses to start until you name the schema.
+///
+#[doc = include_str!("store/tenants.md")]
 ///
 /// # Erased content
 ///

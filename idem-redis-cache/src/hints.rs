@@ -43,6 +43,13 @@ static FORGET: LazyLock<Script> = LazyLock::new(script::forget);
 /// assert!(Hints::open("http://localhost").is_err());
 /// # Ok::<_, idem_core::error::Invalid>(())
 /// ```
+///
+/// # Access rights
+///
+/// The Redis user needs these ACL rules:
+/// `~idem:* +eval +evalsha +get +set +setrange +pttl +pexpire +del +select +role +ping +asking +cluster|slots`.
+/// The last five are for a database other than 0, for [Sentinel](Self::sentinel) and for a
+/// [cluster](Self::cluster).
 #[derive(Clone)]
 pub struct Hints {
     link: Arc<Link>,

@@ -182,7 +182,8 @@ pub(crate) enum Command {
     },
     /// Copy a SQLite database into a new file, even while the service runs
     ///
-    /// Only the owner of the new file can read it.
+    /// Only the owner of the new file can read it. If an index needs your own collation or function, run
+    /// `VACUUM INTO` in your application instead.
     Backup {
         /// The new file
         file: PathBuf,
@@ -210,6 +211,14 @@ pub(crate) enum Command {
     },
     /// Erase the answers, results, requests, decisions and published messages of one account
     ///
+    /// The scope has to match exactly. Write a scope that has several parts as JSON without spaces, such as
+    /// `--scope '[42,"POST","/charges"]'`, and erase each such scope separately.
+    ///
+    /// An erase finds messages through their operation's record. It misses the messages of a record that was
+    /// deleted or replaced, and those added with `Outbox::add`. Dead letters never expire, so an erase warns
+    /// about them. The sweep keeps the tombstone of their operation, so that a later erase can find them,
+    /// except on Citus.
+    ///
     /// With --json, the fields include `dry_run`, at most 100 `open_names`, and the counts `records`,
     /// `decisions`, `messages`, `open` and `unpublished`.
     Erase {
@@ -222,6 +231,7 @@ pub(crate) enum Command {
     /// Copy keys, decisions, inbox and outbox into another database, while the service is stopped
     ///
     /// With --json, each table has the fields `table`, `rows`, `added` and `only_in_target`.
+    #[command(after_long_help = include_str!("../help/copy.txt"))]
     Copy {
         /// The database that is read, postgres://… or sqlite://…
         from: String,

@@ -1,4 +1,4 @@
-//! Copies all rows of one store into another. `docs/guides/backends.md` has the steps of a move.
+//! Copies all rows of one store into another. `idem copy --help` has the steps of a move.
 
 mod actions;
 mod row;

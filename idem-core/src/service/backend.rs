@@ -24,6 +24,8 @@ use crate::{
 ///
 /// An `Arc<dyn Backend>` has every trait of stores, so an engine, a [`Service`](super::Service), a worker, a
 /// relay and the console all take it. Transactions need the store's own type.
+///
+#[doc = include_str!("backends.md")]
 pub trait Backend: Search + OutboxStore {}
 
 impl<S: Search + OutboxStore> Backend for S {}

@@ -3,10 +3,49 @@
 //!
 //! Put the whole of a call into one closure: take the lock, read the record and the clock, write, and only
 //! then free the lock. A lock that the future holds is freed when the future is dropped, while its write still
-//! runs and may overwrite a later one. `docs/guides/store.md` has an example.
+//! runs and may overwrite a later one.
 //!
 //! [`ClaimRequest`] and [`Claim`] are not `Clone`, so [`claim`] and [`write()`] lend them to the closure. Clone
 //! all other arguments, and pass them to [`run`].
+//!
+//! ```
+//! use std::{collections::HashMap, sync::{Arc, Mutex}, time::SystemTime};
+//! use idem_core::{KeyId, error::StoreError, store::*};
+//!
+//! #[derive(Clone)]
+//! struct MyStore(Arc<Mutex<HashMap<KeyId, Record>>>); // the map stands for your database
+//!
+//! impl MyStore {
+//!     /// Blocks, and holds the lock from the read to the end of the write.
+//!     fn step<T>(&self, id: &KeyId, decide: impl FnOnce(Option<&Record>, SystemTime) -> Transition<T>) -> Result<T, StoreError> {
+//!         let mut records = self.0.lock().unwrap();
+//!         let Transition { write, answer } = decide(records.get(id), SystemTime::now());
+//!         if let Some(record) = write {
+//!             records.insert(id.clone(), record);
+//!         }
+//!         answer
+//!     }
+//!
+//!     /// The body of `KeyStore::claim`.
+//!     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
+//!         let (store, fresh) = (self.clone(), OperationId::random());
+//!         blocking::claim(request, move |request| {
+//!             store.step(&request.id, |record, now| state::claim(record, request, now, fresh))
+//!         }).await
+//!     }
+//!
+//!     /// For all later writes, such as `self.write(claim.id(), Command::Renew(claim, lease))`.
+//!     async fn write(&self, id: &KeyId, command: Command<'_>) -> Result<(), StoreError> {
+//!         let (store, id) = (self.clone(), id.clone());
+//!         blocking::write(command, move |command| {
+//!             store.step(&id, |record, now| state::write(record, command, now))
+//!         }).await
+//!     }
+//! }
+//! ```
+//!
+//! `look` also uses [`claim`]. The other reads and `sweep` call [`run`]. The closure of `resolve` also writes
+//! the entry of the log, in the record's transaction.
 
 use tokio::task::spawn_blocking;
 

@@ -33,7 +33,12 @@ impl PostgresStore {
     /// connections, the pool leaves a fifth of them free, and at most five. The store cannot see the limit of
     /// a pooler, so behind one choose the size with [`connect_with`](Self::connect_with).
     ///
-    /// The URL may name several [`Hosts`]. The pool then follows the primary.
+    /// The URL may name several [`Hosts`]. The pool then follows the primary. To use your own settings with
+    /// such a URL, parse it into `Hosts` and call `connect_with`. A pool that you pass to `new` or `with` has
+    /// only one host, which must always lead to the primary.
+    ///
+    /// The size of the pool is chosen once, so restart the service after you raise the server's limit.
+    /// `idem check` prints that limit if it is below 70, which is what two processes need during a deploy.
     ///
     /// # Errors
     /// `Unavailable` if no connection can be made. `Invalid` if the URL is malformed, or if the server

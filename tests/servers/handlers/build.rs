@@ -2,17 +2,29 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
+/// Pages of the rustdoc. Their crates cannot compile the blocks, which are therefore marked `ignore`.
+const RUSTDOC: &[&str] =
+    &["../../idem-core/src/service/backends.md", "../../idem-postgres/src/store/tenants.md"];
+
 fn main() -> Result<(), Box<dyn Error>> {
     let (copies, mut names) = (PathBuf::from(env::var("OUT_DIR")?), Vec::new());
     let mut pages = vec![PathBuf::from("../../README.md")];
     for entry in fs::read_dir("../../docs/guides")? {
         pages.push(entry?.path());
     }
+    for page in RUSTDOC {
+        pages.push(PathBuf::from(page));
+        println!("cargo::rerun-if-changed={page}");
+    }
     // A copy must not outlive its page.
     fs::remove_dir_all(&copies)?;
     fs::create_dir(&copies)?;
     for page in pages {
-        let items: Vec<_> = fs::read_to_string(&page)?.split("```rust").skip(1).flat_map(copied).collect();
+        let mut text = fs::read_to_string(&page)?;
+        if RUSTDOC.iter().any(|path| page.as_os_str() == *path) {
+            text = text.replace("```rust,ignore", "```rust");
+        }
+        let items: Vec<_> = text.split("```rust").skip(1).flat_map(copied).collect();
         if let Some(name) = page.file_stem().filter(|_| !items.is_empty()) {
             let name = name.to_string_lossy().to_lowercase();
             fs::write(copies.join(format!("{name}.rs")), items.join("\n"))?;

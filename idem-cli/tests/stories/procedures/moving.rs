@@ -6,19 +6,25 @@ use idem::Engine;
 use idem_sqlite::SqliteStore;
 
 use super::{
-    block, inline, paste,
+    inline, paste,
     restoring::{PAYOUT, pay_out},
     tutorial::{Mode, Tutorial},
 };
 use crate::World;
 
-const PAGE: &str = include_str!("../../../../docs/guides/backends.md");
+const HELP: &str = include_str!("../../../src/help/copy.txt");
+
+/// Returns the statement that empties a target.
+fn truncate() -> &'static str {
+    let (_, from_it) = HELP.split_at(HELP.find("TRUNCATE").expect("the statement"));
+    from_it.split_once(';').expect("its end").0
+}
 
 #[tokio::test]
 async fn a_payout_that_was_open_in_the_rehearsal_is_not_made_again_after_the_move() {
     let target = World::new().await;
     let folder = target.folder.path();
-    let copy = inline(PAGE, "idem copy sqlite:")
+    let copy = inline(HELP, "idem copy sqlite:")
         .replace("postgres://db/shop", &format!("'{}'", target.database.url()));
     let service = Tutorial::with_a_payment(folder).await;
     let job = PAYOUT.job(&service.engine, Arc::clone(&service.bank), pay_out);
@@ -33,14 +39,11 @@ async fn a_payout_that_was_open_in_the_rehearsal_is_not_made_again_after_the_mov
     let folder = stopped.path();
     let bank = service.stop_into(folder).await;
 
-    assert_eq!(paste(folder, inline(PAGE, "mkdir old")).await.code, 0);
+    assert_eq!(paste(folder, inline(HELP, "mkdir old")).await.code, 0);
     let forgotten = SqliteStore::connect(&format!("sqlite://{}/shop.db", folder.display())).await;
     assert!(forgotten.is_err(), "a process with the old address must not start");
     assert_ne!(paste(folder, &copy).await.code, 0, "the target still has the rehearsal");
-    sqlx::raw_sql(block(PAGE, "Move between SQLite and Postgres", "sql"))
-        .execute(&target.pool)
-        .await
-        .unwrap();
+    sqlx::raw_sql(truncate()).execute(&target.pool).await.unwrap();
     // Either of two copies at once may fail, and is then run again.
     tokio::join!(paste(folder, &copy), paste(folder, &copy));
     let said = paste(folder, &copy).await;

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::World;
 
-const SQLITE: &str = include_str!("../../../../docs/guides/sqlite.md");
+const PAGE: &str = include_str!("../../../../docs/guides/backup.md");
 
 pub(super) const PAYOUT: JobName<()> = JobName::new("payout");
 
@@ -24,7 +24,7 @@ pub(super) async fn pay_out(mut op: Operation, bank: Arc<Bank>, (): ()) -> Resul
 }
 
 pub(super) fn restore_commands() -> &'static str {
-    SQLITE.split("```").filter_map(|code| code.strip_prefix("sh\n")).nth(1).expect("the second block")
+    PAGE.split("```").filter_map(|code| code.strip_prefix("sh\n")).nth(1).expect("the second block")
 }
 
 async fn run_jobs(service: &Tutorial) {
@@ -41,7 +41,7 @@ async fn a_restored_service_repeats_no_charge_no_open_refund_and_no_job() {
     let mut tx = service.store.pool().begin().await.unwrap();
     service.store.outbox().add(&mut tx, PAYOUT.message("payout-1", ()).unwrap()).await.unwrap();
     service.store.commit(tx).await.unwrap();
-    assert_eq!(paste(folder.path(), block(SQLITE, "Backup and restore", "sh")).await.code, 0);
+    assert_eq!(paste(folder.path(), block(PAGE, "Backup and restore", "sh")).await.code, 0);
 
     service.bank.set(Mode::Works);
     assert_eq!(service.refund("refund-1").await, 201);

@@ -13,8 +13,7 @@ use super::{
 };
 use crate::{Said, World};
 
-const PAGE: &str = include_str!("../../../../docs/guides/availability.md");
-const SQLITE: &str = include_str!("../../../../docs/guides/sqlite.md");
+const PAGE: &str = include_str!("../../../../docs/guides/backup.md");
 
 /// These refunds are open in the backup. Only the last two are right, and one of these was stopped earlier.
 const REFUNDS: [&str; 4] = ["by-hand", "stolen", "right", "held"];
@@ -47,7 +46,7 @@ async fn restore(folder: &Path) -> Arc<Bank> {
     }
     run(before.path(), "idem stop held --why 'a dispute' --yes").await;
     service.wait().await;
-    run(before.path(), block(SQLITE, "Backup and restore", "sh")).await;
+    run(before.path(), block(PAGE, "Backup and restore", "sh")).await;
     fs::copy(before.path().join("backup.db"), folder.join("backup.db")).expect("a copy");
 
     service.bank.set(Mode::Works);

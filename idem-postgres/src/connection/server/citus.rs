@@ -15,8 +15,69 @@ use crate::connection::Failure;
 /// The column by which Citus spreads the keys over its shards. See
 /// [`PostgresStore::distribute`](crate::PostgresStore::distribute).
 ///
+/// The store needs Citus 12 or later, and is tested with 13.2 on Postgres 15. Here, a *node* is a Citus worker
+/// node.
+///
+/// # Choosing the column
+///
+/// | | `scope` | `key` |
+/// |---|---|---|
+/// | suits | many accounts that each fit on one node | one account, or a few very large ones |
+/// | keys of one scope | on one shard | on all shards |
+/// | calls are batched, which multiplies the rate of a busy scope | while a process has more than 8 calls in flight for a scope | never |
+/// | your rows share a shard with their key | if your tables are distributed by account | no |
+/// | a failed node stops | some accounts | some requests of every account |
+///
+/// # Distributing the tables
+///
+/// 1. Set `citus.shard_count` (32 by default) to several times the number of nodes that you expect.
+/// 2. Register your own tables with Citus, as the next section shows. If you skip this, `idem migrate` only
+///    warns, but running processes lose atomic commits and new ones refuse to start.
+/// 3. Run these commands on the coordinator, as the owner of the tables, or call
+///    `store.distribute(Distribution::Scope)` before `migrate`.
+///
+/// ```sh
+/// idem conformance --distribute scope   # optional, as is `idem bench --distribute scope`; both use scratch tables
+/// idem migrate --distribute scope       # --print shows the SQL
+/// idem check
+/// ```
+///
+/// **Requests wait or get 503 while the rows are copied,** so if the tables are large, time the migration on a
+/// copy first. Running processes notice the change, but those that connect through a pooler need a restart.
+///
+/// The table of keys and the `_part`, `_decision` and `_action` tables are distributed together, while
+/// `_outbox` and `_inbox` get one shard each. To grow the cluster, use `citus_add_node` and the Citus
+/// rebalancer while the service is running. To change the distribution column, stop the service, call
+/// `undistribute_table` for the first four tables, and distribute them again.
+///
+/// # Your own tables
+///
+/// A table has to be registered with Citus if you write to it in `begin`, `step` or a write set, or in the
+/// same transaction as the inbox or outbox. Otherwise Citus may commit idem's record before your row, and a
+/// crash in between leaves a response without its row. Any one of these statements registers a table:
+///
+/// ```sql
+/// SELECT citus_add_local_table_to_metadata('orders');                         -- stays on the coordinator
+/// SELECT create_distributed_table('orders', 'id', colocate_with => 'none');   -- by any column
+/// -- Beside its key. `account` holds the scope, and is `text COLLATE "C"`.
+/// SELECT create_distributed_table('orders', 'account', colocate_with => 'idempotency_key');
+/// ```
+///
+/// `check` fails if its role can write to a table that Citus does not know. If none of the transactions above
+/// writes to that table, exempt it with [`Settings::unrelated_table`](crate::Settings::unrelated_table) and
+/// `idem check --unrelated-table`.
+///
 /// # Differences from a single server
 ///
+/// * Nothing stops a `COMMIT` that your own code sends in idem's transaction, and a retry then writes its rows
+///   again.
+/// * A crash during a two-phase commit keeps its keys locked until Citus finishes the commit. Lower
+///   `citus.recover_2pc_interval` from its default of a minute.
+/// * Citus does not fail over by itself, so give each node a synchronous standby. The store confirms commits
+///   only with the standby of the server that it connects to. **Another node can lose an acknowledged write**
+///   if its wait for the standby is interrupted and it then fails over. Failovers of Citus are not tested.
+/// * A failed node also stops sweeps, searches and the listing of stuck operations. If that node holds the
+///   outbox, every operation that emits a message stops too.
 /// * Run NTP: single new claims and the sweep use the coordinator's clock, and everything else uses the
 ///   clocks of the worker nodes.
 /// * The store keeps up to half of its pool, and each connection opens another to every worker node. Citus
@@ -26,6 +87,15 @@ use crate::connection::Failure;
 /// * Write sets never share a transaction.
 /// * A transaction that other code left open on your pool is noticed only if it has written on the
 ///   coordinator or on the key's node.
+///
+/// # The limits of a cluster
+///
+/// If the coordinator becomes the bottleneck, give each process the address of one node. Do not spread one
+/// pool over several nodes, because the store would mistake that for a failover.
+///
+/// The outbox, the inbox and the sweep do not scale with the cluster. If they become the limit, divide the
+/// scopes among several stores with [`Settings::table`](crate::Settings::table). Assign only new scopes to a
+/// new store, since it knows none of the earlier keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Distribution {

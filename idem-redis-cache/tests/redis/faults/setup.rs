@@ -57,10 +57,10 @@ async fn a_redis_that_takes_no_hints_is_reported_with_its_reason() {
     }
 }
 
-/// Gives the user `shop` on each server only the rights that the guide names.
+/// Gives the user `shop` on each server only the rights that the documentation of `Hints` names.
 async fn add_user(servers: impl IntoIterator<Item = &Redis>) {
-    let guide = include_str!("../../../../docs/guides/redis.md");
-    let (_, rules) = guide.split_once("`~idem:*").expect("the guide has the rules");
+    let source = include_str!("../../../src/hints.rs");
+    let (_, rules) = source.split_once("`~idem:*").expect("the documentation has the rules");
     let (rights, _) = rules.split_once('`').expect("the rules end");
     for server in servers {
         let user = format!("ACL SETUSER shop on >secret -@all ~idem:*{rights}");
