@@ -1,4 +1,4 @@
-//! A shop that sends its customers to the provider's page. `docs/guides/checkout.md` explains it.
+//! A shop that sends its customers to the provider's page. The README in this folder explains it.
 //!
 //! `tests/servers/handlers/checkout` tests these files, also on Postgres. No real provider was called.
 //!

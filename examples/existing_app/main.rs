@@ -3,7 +3,7 @@
 //! Its repository begins and commits its own transactions, in a database that idem does not know. So idem treats
 //! the repository like a provider that recognises keys (`docs/guides/data-layer.md`). Its users are authenticated
 //! by an extractor, it has an old table of idempotency keys, and some of its clients send no key
-//! (`docs/guides/old-clients.md`).
+//! (`docs/guides/old-clients.md`). The README in this folder explains the code for those two.
 //!
 //! A real service also registers a reconciliation for each call of the bank, as `examples/reconciliation.rs` does.
 //! `tests/servers/handlers/existing` tests these files, also on Postgres.

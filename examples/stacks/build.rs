@@ -10,10 +10,10 @@ fn main() {
     Builder::new().build_client(false).compile(&[service]);
 }
 
-/// Writes both sides of the diff in the guide for actix-web, which `tests/stacks/guide.rs` compiles.
+/// Writes both sides of the diff in the rustdoc of `idem::actix`, which `tests/stacks/guide.rs` compiles.
 fn apply_guide() {
-    println!("cargo::rerun-if-changed=../../docs/guides/actix.md");
-    let guide = include_str!("../../docs/guides/actix.md");
+    println!("cargo::rerun-if-changed=../../idem-http/src/actix.md");
+    let guide = include_str!("../../idem-http/src/actix.md");
     let diff = guide.split("```").find_map(|block| block.strip_prefix("diff")).expect("a diff");
     for (side, other) in [("before", '+'), ("after", '-')] {
         let lines = diff.lines().filter(|line| !line.starts_with(other) && *line != "+mod adapter;");

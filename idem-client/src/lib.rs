@@ -4,21 +4,34 @@
 //! in a crash, give up after a 409 or repeat a 422 for ever. So a request is an [`Intent`] on disk before it can be sent:
 //!
 //! ```no_run
-//! use idem_client::{Client, Sent};
+//! use idem_client::{Client, Sent}; // or `idem::client`
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::open("intents.db").await?;
+//! let charge = http::Request::post("https://api.shop.example/charges")
+//!     .header("content-type", "application/json")
+//!     .body(r#"{"amount":1000}"#)?;
+//! let intent = client.record("charge order 42", charge).await?;
+//! match client.send(intent).await {
+//!     Ok(Sent::Answered(answer)) if answer.status() == 201 => println!("paid"),
+//!     Ok(Sent::Answered(answer)) if answer.status() == 402 => println!("declined"),
+//!     Ok(Sent::Answered(answer)) => println!("ended with {}", answer.status()),
+//!     Ok(Sent::Unknown(intent)) if intent.needs_look_up() => println!("look up {}", intent.name()),
+//!     Ok(Sent::Unknown(_)) | Err(_) => println!("being processed"),
+//! }
 //!
-//! let charge = http::Request::post("https://api.shop.example/charges").header("content-type", "application/json");
-//! let intent = client.record("charge order 42", charge.body(r#"{"amount":1000}"#)?).await?; // on disk, with its key
-//! match client.send(intent).await? {
-//!     Sent::Answered(answer) => println!("{}", answer.status()),
-//!     Sent::Unknown(intent) => println!("{}: {:?}", intent.name(), intent.doubt()), // send it again later
+//! // When the process starts, and then every few minutes:
+//! client.resume(|name, sent| println!("{name}: {sent:?}")).await?;
+//! let mut too_old = client.too_old(); // `resume` leaves these out
+//! while let Some(intent) = too_old.next().await? {
+//!     println!("look up {}", intent.name());
 //! }
 //! # Ok(()) }
 //! ```
 //!
-//! Call [`Client::resume`] when the process starts, because a crash may have interrupted some intents.
+//! Call [`Client::resume`] when the process starts, because a crash may have interrupted some intents. With `idem-keys`,
+//! add its feature `client-sqlite` or `client-postgres`, and the crate `http`. For `https`, also add
+//! `reqwest = { version = "0.13", features = ["rustls"] }`.
 //!
 //! It has three parts, and you can use each by itself: the [journal](Journal) stores intents, [`retry::next`] decides what an
 //! outcome means, and a [`Sender`] sends a request once.
@@ -31,6 +44,8 @@
 //! | `postgres` | a journal in Postgres, through your own pool |
 //! | `conformance` | tests for a journal of your own |
 
+#![doc = ""]
+#![doc = include_str!("guide.md")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
     not(all(

@@ -27,8 +27,8 @@
 //! # Ok::<_, std::io::Error>(())
 //! ```
 //!
-//! For a router, use [`Trial::send`]. The guide `idem::guide::testing` lists the faults and the limits, and
-//! [`Trial`] describes how workers and jobs are tested.
+//! For a router, use [`Trial::send`]. The guide `docs/guides/testing.md` lists the faults, and [`Trial`]
+//! describes how workers and jobs are tested. The test moves the store's clock instead of waiting for leases to expire.
 //!
 //! # Your own harness
 //!
@@ -44,6 +44,9 @@
 //!
 //! With the feature `testcontainers`, `PostgresContainer` and `RedisContainer` start their own server in
 //! Docker. They are tested only with images built from Debian's packages, and not with their default images.
+
+#![doc = ""]
+#![doc = include_str!("testing.md")]
 
 mod plan;
 mod provider;

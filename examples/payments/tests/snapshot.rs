@@ -1,4 +1,14 @@
-//! Pins what a deploy must not change. The guide on testing quotes `snapshot`.
+//! Pins what a deploy must not change, by comparing idem's records with a text.
+//!
+//! Take the snapshot in an ordinary test, and not in `crash_test`, because after some crashes a record has no route.
+//! Use fixed ids and a fixed clock in the test, run its queued jobs before you take the snapshot, and keep a snapshot
+//! for each branch of the handler.
+//!
+//! If the snapshot changes, check that the change is safe for open operations before you accept it. An appended
+//! effect, a new optional field and reordered fields of a result change the snapshot too, although they are safe.
+//!
+//! The snapshot misses a renamed variant that no test reaches, a changed `input` of an effect, a change in what a call
+//! sends, and a request field that has become required.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -9,6 +19,7 @@ use idem::{BoxError, Effect, Engine, Job, Operation};
 use payments::{App, Store, TABLES, provider::Provider, receipt::Mailer, wire};
 use serde_json::{Value, json};
 
+/// Prints the route, scope, key, fingerprint and results of each record. `Filter::default()` lists at most 50 records.
 async fn snapshot(store: &Store) -> Result<String, BoxError> {
     let mut lines = BTreeSet::new();
     for it in store.list_records(&Filter::default()).await?.records {

@@ -1,4 +1,4 @@
-//! Two accounts share a device. `.ci/docs` checks that the guide quotes `of_account`.
+//! Two accounts share a device. `.ci/docs` checks that `src/guide.md` quotes `of_account`.
 
 use std::sync::{
     Arc,

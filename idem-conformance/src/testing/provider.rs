@@ -13,6 +13,19 @@ use super::{
 /// Call it where your code would call the real one. By default it recognises a repeated key. The test fails if
 /// a key comes again with another input, or if an input is carried out again that the trial without a fault
 /// did not repeat. Clones share the ledger.
+///
+/// [`call`](Self::call) returns an id or a [`ProviderError`], which you map to your client's errors.
+///
+/// | if the real provider | add |
+/// |---|---|
+/// | has no idempotency keys | `.without_keys()` |
+/// | has no keys, and a repeat does no harm | `.without_keys().allow_repeats()` |
+/// | declines this request | `.declining()` |
+/// | keeps the keys of your accounts apart | `.for_one_account()` |
+/// | refuses a request permanently, refuses a repeat, or replays its own 500 | `.with(…)` with [`Quirk::Rejects`], [`Quirk::RejectsRepeats`] or [`Quirk::ReplaysErrors`] |
+/// | responds "pending", or always times out | `.with(…)` with [`Quirk::Pending`] or [`Quirk::LosesReplies`] |
+///
+/// A test with `RejectsRepeats` or `ReplaysErrors` needs a reconciliation function, because no retry can succeed.
 #[derive(Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Provider {

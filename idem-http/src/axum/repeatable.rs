@@ -51,6 +51,26 @@ impl Idempotency {
     /// }
     /// ```
     ///
+    /// # Responses that are not kept
+    ///
+    /// Such a response is sent at once. The log names the reason once for each route, and `idem_not_kept_total`
+    /// counts them.
+    ///
+    /// | the response | why it is not kept |
+    /// |---|---|
+    /// | is a redirect | It may also report a failure. A client that follows a 307 with the same key gets 422, so move a route with 308. |
+    /// | is a stream, breaks, or is larger than 1 MiB | A replay would lack a part of it. |
+    /// | has `Cache-Control: no-store` | It may hold a secret. |
+    /// | has extensions | A middleware may render them. actix-web cannot tell, so there the response is kept, and its replay lacks them. |
+    ///
+    /// If a layer only adds `no-store` or an extension for logging, put it outside the wrapper.
+    ///
+    /// # After a failed run
+    ///
+    /// One waiting duplicate runs next, and others can get 503. A crash delays the retry until the lease has ended.
+    /// No retry ever waits for an operator. If none comes, the service logs one warning about a minute later, and
+    /// the key expires like any other.
+    ///
     /// # Extractors and layers
     ///
     /// The handler's extractors also run before a replay, and a refusal replaces it. A layer inside the wrapper, as

@@ -1,4 +1,4 @@
-//! The service of `docs/guides/actix.md` compiles before and after its changes.
+//! The service of `idem-http/src/actix.md` compiles before and after its changes.
 
 #![expect(dead_code, reason = "it is only compiled")]
 

@@ -1,4 +1,4 @@
-//! The shop of `examples/checkout` and `docs/guides/checkout.md`.
+//! The shop of `examples/checkout` and its README.
 //!
 //! The example is compiled for each store, and the same tests run on each copy.
 

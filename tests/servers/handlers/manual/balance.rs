@@ -1,4 +1,4 @@
-//! The movable date of examples/README.md. `.ci/docs` checks that the page quotes this file.
+//! The movable date of `examples/subscriptions/README.md`. `.ci/docs` checks that the page quotes this file.
 
 use std::time::{Duration, SystemTime};
 

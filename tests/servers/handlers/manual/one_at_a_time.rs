@@ -1,4 +1,4 @@
-//! One refill at a time for each wallet. `.ci/docs` checks that examples/README.md quotes this file.
+//! One refill at a time for each wallet. `.ci/docs` checks that `examples/subscriptions/README.md` quotes this file.
 
 use axum::Router;
 use idem::{

@@ -1,4 +1,5 @@
-//! The README's handler in an ordinary test. `.ci/docs` checks that docs/guides/testing.md quotes this file.
+//! The README's handler in an ordinary test. `.ci/docs` checks that `idem-conformance/src/testing.md`
+//! quotes this file.
 
 use std::{io, time::Duration};
 
