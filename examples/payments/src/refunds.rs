@@ -19,6 +19,8 @@ pub async fn create(
     if cents <= 0 {
         return Err(Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free());
     }
+    // The check belongs inside the step. Before it, a resumed run would find the amount already reserved,
+    // and refuse its own refund.
     let reserve = |cents| sqlx::query(RESERVE).bind(cents).bind(&payment).bind(&account);
     app.store
         .step(&mut op, "reserve", async |tx| {

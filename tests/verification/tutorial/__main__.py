@@ -1,10 +1,12 @@
-"""Builds and runs each stage of docs/tutorial.md as the page gives it, on one database.
+"""Follows docs/tutorial.md as the page gives it, and then the commands of examples/payments/README.md.
 
 The comment of a command says what to expect. Its first number of three digits is the status, and quoted
 text has to appear in the output of `idem`, or else in that of the mock. With "later", the store's leases
-become five minutes older, and the command is repeated until the worker has done its part. With "Ctrl-C", the
-service gets SIGINT as soon as the mock has charged, and is started again. Each stage also leaves a payment
-open, which the next one has to finish. Needs curl, and `idem` and `mock-provider` in target/debug.
+become five minutes older, and the command is repeated until the worker has done its part. With "kill" or
+"Ctrl-C", the service gets that signal as soon as the mock has charged, and is started again. In the end,
+the books have to equal the mock's ledger.
+
+Needs curl, and `idem` in target/debug. It skips `cargo install`, which the proof `readme` runs.
 """
 
 import os
@@ -21,11 +23,18 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-import stages
-
-TARGET: Path = Path(os.environ.get("CARGO_TARGET_DIR", stages.CHECKOUT / "target")).resolve()
+CHECKOUT: Path = Path(__file__).resolve().parents[3]
+TARGET: Path = Path(os.environ.get("CARGO_TARGET_DIR", CHECKOUT / "target")).resolve()
+SIGNALS: dict[str, signal.Signals] = {"kill": signal.SIGKILL, "Ctrl-C": signal.SIGINT}
 AGE_LEASES: str = """UPDATE idempotency_key SET claimed_at = claimed_at - 300000000,
     lease_until = lease_until - 300000000 WHERE status = 'in_progress'"""
+BOOKS: str = """SELECT id || ': ' || cents || ' cents'
+    FROM (SELECT id, cents FROM payments UNION ALL SELECT id, cents FROM refunds)"""
+
+
+def blocks(page: str, language: str) -> list[str]:
+    text: str = (CHECKOUT / page).read_text(encoding="utf-8")
+    return re.findall(rf"(?ms)^```{language}\n(.*?)^```", text) or sys.exit(f"{page} has no {language} block")
 
 
 def free_address() -> str:
@@ -41,30 +50,38 @@ def until(what: str, is_done: Callable[[], bool]) -> None:
     sys.exit(f"in five minutes, this has not happened: {what}")
 
 
+def create_crate(folder: Path, commands: str, dependencies: str) -> Path:
+    (folder / "idem").symlink_to(CHECKOUT)
+    script: str = re.sub(r"(?m)^cargo install .*$", "", commands)
+    subprocess.run(["bash", "-e", "-c", script], cwd=folder, check=True)
+    crate: Path = folder / "payments"
+    # With the workspace's own path and versions, its compiled dependencies are reused.
+    with (crate / "Cargo.toml").open("a") as manifest:
+        manifest.write(dependencies.replace("../idem", str(CHECKOUT)))
+    shutil.copy(CHECKOUT / "Cargo.lock", crate)
+    return crate
+
+
 class Reader:
     """The three terminals of the page: the mock, the service, and the one for requests."""
 
-    def __init__(self, crate: Path) -> None:
+    def __init__(self, crate: Path, programs: str) -> None:
         self.crate: Path = crate
         self.address: str = free_address()
-        provider: str = free_address()
+        self.provider: str = free_address()
         # As in the workspace, so that its compiled dependencies are reused.
         self.environment: dict[str, str] = {
             "CARGO_TARGET_DIR": str(TARGET),
             "CARGO_PROFILE_DEV_DEBUG": "false",
             "CARGO_INCREMENTAL": "0",
             "PATH": f"{TARGET}/debug:{os.environ['PATH']}",
-            "LISTEN": self.address,
-            "PROVIDER_URL": f"http://{provider}",
+            "PROVIDER_URL": f"http://{self.provider}",
             "WEBHOOK_URL": f"http://{self.address}/webhook",
         }
+        self.mock_command, self.service_command = programs.splitlines()
         self.definitions: list[str] = []
-        self.start_command: str = ""
-        self.service: subprocess.Popen[str] | None = None
+        self.processes: list[subprocess.Popen[str]] = []
         self.ledger: Path = crate / "mock.log"
-        with self.ledger.open("w") as log:
-            mock: str = f"LISTEN={provider} WEBHOOK_SECRET=demo exec mock-provider"
-            self.mock: subprocess.Popen[str] = self.shell(mock, log.fileno())
 
     def shell(self, script: str, output: int | None) -> subprocess.Popen[str]:
         environment: dict[str, str] = {**os.environ, **self.environment}
@@ -76,41 +93,61 @@ class Reader:
         with closing(sqlite3.connect(self.crate / "payments.db", isolation_level=None, timeout=60)) as file:
             return [str(row[0]) for row in file.execute(statement)]
 
-    def stop(self) -> None:
-        if self.service:
-            self.service.send_signal(signal.SIGINT)
-            self.service.wait(60)
+    def build(self) -> None:
+        build: subprocess.Popen[str] = self.shell("cargo build --message-format=short 2>&1", subprocess.PIPE)
+        messages: str = build.communicate()[0]
+        if build.returncode or re.search(r"(?m)^src/.* warning", messages):
+            sys.exit(f"the service does not compile without a warning:\n{messages}")
 
-    def start(self) -> None:
-        self.stop()
-        log: Path = self.crate / "service.log"
+    def start(self, command: str, address: str, log: Path) -> None:
+        # The shell and then cargo replace themselves, so that a signal reaches the program.
+        script: str = f"LISTEN={address} " + command.replace("cargo run", "exec cargo run --quiet")
         with log.open("w") as output:
-            script: str = self.start_command.replace("cargo run", "exec cargo run --quiet")
-            service: subprocess.Popen[str] = self.shell(script, output.fileno())
-        self.service = service
-        until("the service listens", lambda: "listening on" in log.read_text() or service.poll() is not None)
-        if service.poll() is not None:
-            sys.exit(f"the service has ended:\n{log.read_text()}")
+            process: subprocess.Popen[str] = self.shell(script, output.fileno())
+        self.processes.append(process)
+        until(f"{command} listens", lambda: "listening on" in log.read_text() or process.poll() is not None)
+        if process.poll() is not None:
+            sys.exit(f"{command} has ended:\n{log.read_text()}")
+
+    def start_mock(self) -> None:
+        self.start(self.mock_command, self.provider, self.ledger)
+
+    def start_service(self) -> None:
+        self.start(self.service_command, self.address, self.crate / "service.log")
+
+    def restart_service(self, number: signal.Signals) -> None:
+        service: subprocess.Popen[str] = self.processes[-1]
+        service.send_signal(number)
+        service.wait(60)
+        self.start_service()
 
     def send(self, command: str) -> subprocess.Popen[str]:
         return self.shell("\n".join([*self.definitions, command]), subprocess.PIPE)
 
     def run(self, line: str) -> None:
-        command, _, comment = line.partition(" # ")
-        if not comment:
+        if line == "cargo test":
+            if self.shell("cargo test --quiet", None).wait():
+                sys.exit("a crash test fails")
+        elif " # " in line:
+            self.check(*line.split(" # ", 1))
+        elif re.match(r"\w+(\(\) |=)", line):
             self.definitions.append(line)
-            return
+        else:
+            sys.exit(f"no comment says what to expect of: {line}")
+
+    def check(self, command: str, comment: str) -> None:
         seen: int = len(self.ledger.read_text())
         status: str = "".join(re.findall(r"\b\d{3}\b", comment)[:1])
         if "later" in comment:
             self.sql(AGE_LEASES)
-            until(line, lambda: self.send(command).communicate()[0].endswith(f" {status}\n"))
+            until(command, lambda: self.send(command).communicate()[0].endswith(f" {status}\n"))
         request: subprocess.Popen[str] = self.send(command)
-        if "Ctrl-C" in comment:
-            until("the mock charges", lambda: "cents" in self.ledger.read_text()[seen:])
-            self.start()
+        for word, number in SIGNALS.items():
+            if word in comment:
+                until("the mock charges", lambda: "cents" in self.ledger.read_text()[seen:])
+                self.restart_service(number)
         output: str = request.communicate()[0]
-        print(f"{line}\n    {output.strip()[-100:]}", flush=True)
+        print(f"{command} # {comment}\n    {output.strip()[-100:]}", flush=True)
         if status and not output.endswith(f" {status}\n"):
             sys.exit(f"the status is not {status}")
         for text in re.findall(r'"([^"]+)"', comment):
@@ -120,58 +157,32 @@ class Reader:
                 sys.exit(f"the output lacks {text}:\n{output}")
 
     def check_books(self) -> None:
-        made: list[str] = re.findall(r"(?m)^(ch_\w+): \d+ cents$", self.ledger.read_text())
-        booked: list[str] = self.sql("SELECT id FROM payments")
-        if sorted(made) != sorted(booked):
-            sys.exit(f"the mock has charged {made}, but the service has booked {booked}")
-
-
-def write(stage: stages.Stage, crate: Path, manifest: str) -> None:
-    dependencies: str = stage.dependencies.replace("../idem", str(stages.CHECKOUT))
-    (crate / "Cargo.toml").write_text(manifest + dependencies)
-    for name, code in stage.files.items():
-        (crate / name).parent.mkdir(parents=True, exist_ok=True)
-        (crate / name).write_text(code)
-    # The workspace's versions, also for the dependencies that this stage adds.
-    shutil.copy(stages.CHECKOUT / "Cargo.lock", crate)
-
-
-def follow(reader: Reader, stage: stages.Stage, number: int) -> None:
-    build: subprocess.Popen[str] = reader.shell("cargo build --message-format=short 2>&1", subprocess.PIPE)
-    messages: str = build.communicate()[0]
-    if build.returncode or re.search(r"(?m)^src/.* warning", messages):
-        sys.exit(f"the stage does not compile without a warning:\n{messages}")
-    reader.start_command = next((it for it in stage.commands if "cargo run" in it), reader.start_command)
-    reader.start()
-    for line in stage.commands:
-        if line == "cargo test":
-            if reader.shell("cargo test --quiet", None).wait():
-                sys.exit("the crash test fails")
-        elif "cargo run" not in line:
-            reader.run(line)
-    if number > 0:
-        reader.run(f"pay open{number - 1} open{number - 1} visa 13 # 201, left open by the stage before")
-    reader.check_books()
-    reader.run(f"pay open{number} open{number} visa 13 # 503")
+        made: list[str] = re.findall(r"(?m)^(?:ch|re)_\w+: \d+ cents$", self.ledger.read_text())
+        booked: list[str] = self.sql(BOOKS)
+        if not made or sorted(made) != sorted(booked):
+            sys.exit(f"the mock has carried out {made}, but the service has booked {booked}")
+        print(f"the books have each of the mock's {len(made)} charges and refunds", flush=True)
 
 
 def main() -> None:
     # A shell's background job ignores SIGINT, and the service would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    [dependencies] = blocks("docs/tutorial.md", "toml")
+    copying, programs, *commands = blocks("docs/tutorial.md", "sh")
+    commands += blocks("examples/payments/README.md", "sh")
     with tempfile.TemporaryDirectory() as folder:
-        subprocess.run(["cargo", "new", "--quiet", "--vcs=none", "payments"], cwd=folder, check=True)
-        crate: Path = Path(folder, "payments")
-        manifest: str = (crate / "Cargo.toml").read_text()
-        reader: Reader = Reader(crate)
+        reader: Reader = Reader(create_crate(Path(folder), copying, dependencies), programs)
         try:
-            for number, stage in enumerate(stages.read()):
-                print(f"\n{stage.title}", flush=True)
-                write(stage, crate, manifest)
-                follow(reader, stage, number)
+            reader.build()
+            reader.start_mock()
+            reader.start_service()
+            for line in "".join(commands).splitlines():
+                reader.run(line)
+            reader.check_books()
         finally:
-            reader.mock.kill()
-            if reader.service:
-                reader.service.kill()
+            for process in reader.processes:
+                process.kill()
+                process.wait()
 
 
 main()

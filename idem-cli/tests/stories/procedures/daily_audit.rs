@@ -1,4 +1,4 @@
-//! The guide's script audits the tutorial's service, with the export of the tutorial's mock provider.
+//! The example script audits the tutorial's service, with the export of the tutorial's mock provider.
 
 use std::{fs, path::Path};
 
@@ -17,9 +17,10 @@ use crate::Said;
 pub(super) mod mock;
 
 pub(super) const PAGE: &str = include_str!("../../../../docs/guides/audit.md");
+const SCRIPT: &str = include_str!("../../../../examples/audit/tutorial.sh");
 
 async fn start(folder: &Path) -> Tutorial {
-    fs::write(folder.join("audit.sh"), block(PAGE, "The script", "sh")).expect("the script");
+    fs::write(folder.join("audit.sh"), SCRIPT).expect("the script");
     let service = Tutorial::with_provider(&folder.join("payments.db"), mock::router(), |engine| engine).await;
     sqlx::raw_sql(block(PAGE, "The script", "sql")).execute(service.store.pool()).await.expect("the table");
     service
