@@ -86,6 +86,8 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} operations are half done, and their clients do not come back"
           runbook_url: docs/guides/alerts.md#idemabandoned
+      # Each `job` is evaluated separately. If web processes run `without_worker` under their own label, the alert
+      # fires for them permanently. Give them the label of the workers, or exclude their label from the rule.
       - alert: IdemSilent
         expr: sum by (job) (increase(idem_worker_passes_total[10m])) == 0 or count by (job) (idem_claims_total unless on (job) idem_worker_passes_total)
         for: 5m

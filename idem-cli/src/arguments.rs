@@ -25,8 +25,15 @@ pub(crate) use stores::{Bench, Database};
 /// second or 1,000 matches. `scheduled_jobs` counts up to 1,000, and `scheduled_jobs_is_partial` says that
 /// there may be more.
 ///
+/// In the JSON of an operation, `state` has fewer values than the text has states. A cancelled operation is
+/// `completed`. Abandoned, blocked and stopped operations are all `abandoned`, and the fields `blocked` and
+/// `stopped` tell them apart. A stopped operation also counts as blocked, unless it is in doubt.
+///
+/// An operation that failed and left no effect or step behind is `free`. Usually only a retry of the same
+/// request can use its key.
+///
 /// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 an operator
-/// has to act (--check, audit, erase, reconcile, stop, retry, jobs).
+/// has to act (--check, audit), or something is left undone (erase, reconcile, stop, retry, jobs).
 #[derive(Parser)]
 #[command(name = "idem", version, args_conflicts_with_subcommands = false)]
 pub(crate) struct Arguments {

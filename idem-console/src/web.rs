@@ -54,6 +54,15 @@ mod stops;
 /// Where the function returns `None`, every page is 403. A page is one request and works without JavaScript. Accounts, keys and contents are hidden.
 /// Each write is confirmed on a page of its own, and is refused if it comes from another site.
 ///
+/// A person may only look, unless you grant [`Person::decides`] or [`Person::reveals`]. The console reads the
+/// store and writes decisions through the [`Desk`], which checks each decision first. Give the `Desk` a store
+/// with its own connection pool, because a search can take seconds. [`Desk::longest_call`] is how long a call
+/// may still be in flight, one minute by default.
+///
+/// Over plain HTTP, a form is accepted only if its `Origin` matches the `Host` header, so a reverse proxy must
+/// forward that header. In nginx, set `proxy_set_header Host $http_host;`. If the proxy changes the path, call
+/// [`mounted_at`](Self::mounted_at).
+///
 /// `idem console --help` describes how the first page groups incidents, and how much it reads.
 #[derive(Clone)]
 pub struct Console {

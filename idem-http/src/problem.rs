@@ -35,6 +35,26 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// The member `message` repeats the detail, or else the title, because many web clients show it. The member `error` repeats the content in Stripe's format, without which Stripe's SDK for Node.js treats
 /// any status as a success.
 ///
+/// An error of the engine becomes a problem by its [`ErrorKind`]:
+///
+/// | kind | problem |
+/// |---|---|
+/// | `ClaimLost` | `in-progress` |
+/// | `Unavailable` | `store-unavailable` |
+/// | `Unknown`, `EffectUnknown` | `outcome-unknown` |
+/// | `Corrupt` | `corrupt` |
+/// | `Invalid` | `misconfigured` |
+/// | `TooLate` | `outcome-unknown`, then `in-doubt` |
+/// | `RolledBack` | `rolled-back` |
+/// | `EffectNotDone` | `effect-not-done` |
+///
+/// A [`StoreError`] can have any kind except `RolledBack`, `EffectNotDone` and `EffectUnknown`.
+///
+/// Once an operation has an effect or a step, its run returns `outcome-unknown` instead of
+/// `store-unavailable`. If the request is stored, `outcome-unknown` also replaces `effect-not-done` and
+/// `not-done`, because the worker may still finish the request. A retry that cannot claim its key still gets
+/// `store-unavailable`, which says nothing about earlier attempts.
+///
 /// **Source:** RFC 9457.
 ///
 /// ```

@@ -25,6 +25,10 @@ pub(crate) struct Settle {
     #[arg(long, requires = "not_done")]
     pub(crate) new_key: bool,
     /// Read the results as JSON of any type: `12` is a number, and `"12"` is text. Without it, a result must be like the last ones
+    ///
+    /// `idem show` prints the shape of recent results, which is their JSON type with its fields. `null`, for
+    /// `None`, needs this flag too, unless a recent result was `null`. If you mean the string "null", write
+    /// `'"null"'`.
     #[arg(long)]
     pub(crate) any_shape: bool,
     #[command(flatten)]

@@ -10,6 +10,8 @@ use super::deciding::Decision;
 #[derive(Args)]
 pub(crate) struct Reconcile {
     /// The file, with a header and one row for each call
+    ///
+    /// It may have 16 MiB, and may be separated by commas, semicolons, tabs or `|`.
     pub(crate) file: PathBuf,
     /// The encoding of the file, such as windows-1252, unless it has a byte order mark
     ///
@@ -62,6 +64,9 @@ pub(crate) struct Reconcile {
     /// Such a call is settled only as happened, and only by its current provider key. An operator's stop stays.
     /// The command names each matching operation that is not blocked yet, stays stopped, is running or has
     /// changed, and then exits with 5. The worker keeps calling, so take a new export for each pass.
+    ///
+    /// An operation that has run within the last minute counts as running. It is blocked after its third run,
+    /// which takes long behind a large backlog. `idem settle` does not need it to be blocked.
     #[arg(long)]
     pub(crate) blocked: bool,
     #[command(flatten)]

@@ -59,6 +59,10 @@ pub(crate) enum Action {
 #[derive(Debug, Args)]
 pub(crate) struct Which {
     /// Only messages of this topic
+    ///
+    /// A topic that begins with `idem.job.` holds queued jobs. Such a job is a dead letter if it has failed 20
+    /// times and has no open operation, or if its key was used with a different input. Pass its name in the list
+    /// to `idem show`.
     #[arg(long)]
     pub(crate) topic: Option<String>,
     /// Only messages whose own error contains this text, with its numbers or with `#` for each. A

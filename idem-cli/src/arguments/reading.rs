@@ -6,6 +6,9 @@ use idem_console::__command::Query;
 #[derive(Args)]
 pub(crate) struct List {
     /// Only operations in this state
+    ///
+    /// `needs_retry` lists the failed operations that cannot be cancelled. Only the service's log says why they
+    /// failed.
     #[arg(long, value_parser = Query::STATES.map(|(name, _)| name))]
     pub(crate) state: Option<String>,
     /// Only those of this route, such as `POST /charges`; an ended operation that has recorded no effect, step or value has none

@@ -17,6 +17,9 @@ const SERVERS: usize = 10_000;
 /// Retries multiply: three layers with three attempts each send 27 requests. When every request fails, a client with a budget
 /// soon sends each operation only once a call, and reports [`Doubt::Budget`](crate::Doubt::Budget).
 ///
+/// The default is 100 retries. A client remembers the partly used budgets of 10,000 servers, and refills all
+/// of them above that number.
+///
 /// **Source:** Amazon Builders' Library, "Timeouts, retries, and backoff with jitter" (token bucket).
 #[derive(Debug)]
 pub struct Budget {

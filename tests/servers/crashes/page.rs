@@ -50,11 +50,13 @@ fn table(outcomes: &Outcomes) -> String {
     rows.iter().map(row).collect()
 }
 
-/// Checks that every test on the page, given as its name and "in" its file, exists there.
+/// Checks that every test that METHODS.md names for the page, given as its name and "in" its file, exists there.
 #[test]
 fn every_test_that_the_page_names_is_there() {
-    let page = fs::read_to_string(Path::new(DOCS).join("twice.md")).unwrap();
-    let pieces: Vec<&str> = page.split('`').collect();
+    let methods = include_str!("../../verification/METHODS.md");
+    let (_, rest) = methods.split_once("## The tests behind \"When code can run twice\"\n").unwrap();
+    let (section, _) = rest.split_once("\n## ").unwrap();
+    let pieces: Vec<&str> = section.split('`').collect();
     let links: BTreeSet<(&str, &str)> = pieces
         .windows(3)
         .filter(|it| it[1] == " in " && it[2].contains('/'))

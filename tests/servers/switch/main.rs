@@ -1,5 +1,5 @@
-//! A service switches from hand wiring to `Service`. `docs/upgrading.md` and the rustdoc of `Worker`
-//! (`idem-core/src/worker/wiring.md`) quote these files.
+//! A service switches from hand wiring to `Service`. The rustdoc of `Worker`
+//! (`idem-core/src/worker/wiring.md`) quotes these files.
 
 #![expect(
     clippy::unwrap_used,

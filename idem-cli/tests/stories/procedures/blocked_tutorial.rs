@@ -27,6 +27,7 @@ use super::{block, daily_audit::mock, inline, paste, tutorial::Tutorial, version
 use crate::Said;
 
 const RUNBOOK: &str = include_str!("../../../../docs/guides/alerts.md");
+const SETTLE: &str = include_str!("../../../../docs/guides/settle.md");
 
 /// What goes wrong between the service and the mock.
 #[derive(Default)]
@@ -97,8 +98,8 @@ impl Shop {
 
     async fn settle_paid(&self) -> Said {
         self.export().await;
-        let line = block(RUNBOOK, "Settle the paid calls", "sh");
-        self.paste(&line.replace("Paid=<Charge ID>", inline(RUNBOOK, "Paid={"))).await
+        let line = block(SETTLE, "Settle the paid calls", "sh");
+        self.paste(&line.replace("Paid=<Charge ID>", inline(SETTLE, "Paid={"))).await
     }
 
     async fn name(&self, key: &str) -> String {
@@ -131,14 +132,14 @@ async fn paid_declined_and_pending_charges_are_settled_with_the_tutorials_result
     shop.service.wait().await;
     assert!(shop.settle_paid().await.text.contains("1 decision is written"));
     for result in ["Failed={", "Pending={"] {
-        let line = block(RUNBOOK, "Settle the declined calls", "sh");
-        let said = shop.paste(&line.replace("Failed=null", &format!("'{}'", inline(RUNBOOK, result)))).await;
+        let line = block(SETTLE, "Settle the declined calls", "sh");
+        let said = shop.paste(&line.replace("Failed=null", &format!("'{}'", inline(SETTLE, result)))).await;
         assert!(said.text.contains("1 decision is written"), "{said:?}");
     }
-    assert_eq!(shop.paste(inline(RUNBOOK, "idem doubts --all")).await.text.matches("POST").count(), 3);
+    assert_eq!(shop.paste(inline(SETTLE, "idem doubts --all")).await.text.matches("POST").count(), 3);
     shop.service.run_worker().await;
     assert_eq!(shop.payments().await, ["earlier paid", "o1 paid", "o2 failed", "o3 pending"]);
-    assert!(!shop.paste(inline(RUNBOOK, "idem doubts --all")).await.text.contains("POST"));
+    assert!(!shop.paste(inline(SETTLE, "idem doubts --all")).await.text.contains("POST"));
 }
 
 #[tokio::test]
@@ -256,7 +257,7 @@ async fn after_a_finding_that_does_not_decode_nothing_says_that_the_call_is_not_
     shop.fail("o1", "late", 3).await;
     shop.service.wait().await;
     shop.export().await;
-    assert_eq!(shop.paste(block(RUNBOOK, "Settle the declined calls", "sh")).await.code, 0);
+    assert_eq!(shop.paste(block(SETTLE, "Settle the declined calls", "sh")).await.code, 0);
     shop.service.run_worker().await;
     let shown = shop.paste("idem show o1").await;
     assert!(shown.text.contains("in doubt") && shown.text.contains("proves nothing"), "{shown:?}");

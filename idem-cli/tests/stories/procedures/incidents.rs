@@ -20,6 +20,7 @@ use super::{block, paste, version};
 use crate::Said;
 
 const RUNBOOK: &str = include_str!("../../../../docs/guides/alerts.md");
+const SETTLE: &str = include_str!("../../../../docs/guides/settle.md");
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 
 /// What the provider does with a new key. It then replies with 500, unless it `Answers`.
@@ -128,7 +129,7 @@ impl Shop {
     }
 
     async fn follow(&self, heading: &str) -> Said {
-        self.paste(block(RUNBOOK, heading, "sh")).await
+        self.paste(block(SETTLE, heading, "sh")).await
     }
 
     async fn seen(&self, key: &str) -> String {
@@ -242,8 +243,7 @@ async fn blocked_keyed_charges_are_settled_from_a_file() {
     assert!(shop.paste("idem show k2").await.text.contains("stopped"));
 
     assert!(shop.follow("Settle the declined calls").await.text.contains("1 decision is written"));
-    let line =
-        block(RUNBOOK, "Give the rest a new key", "sh").replace("NAME@VERSION", &shop.seen("k4").await);
+    let line = block(SETTLE, "Give the rest a new key", "sh").replace("NAME@VERSION", &shop.seen("k4").await);
     assert_eq!(shop.paste(&line).await.code, 0);
     for (key, order, _) in orders {
         shop.charge(key, order, Provider::Answers).await;
@@ -439,7 +439,7 @@ async fn calls_that_hang_withhold_the_all_clear_until_they_are_booked() {
     );
     assert!(!said.contains("No operation is in doubt"), "{said}");
     assert_eq!(shop.paste("idem --check --overdue 5m").await.code, 0);
-    assert!(shop.follow("Calls hang").await.text.contains(&shop.name("k1").await));
+    assert!(shop.paste(block(RUNBOOK, "Calls hang", "sh")).await.text.contains(&shop.name("k1").await));
     shop.export(false);
     let said = shop.follow("Settle the paid calls").await;
     assert!(said.code == 5 && said.text.contains("is running, or has just run"), "{said:?}");

@@ -18,6 +18,7 @@ use super::{block, paste, version};
 use crate::Said;
 
 const RUNBOOK: &str = include_str!("../../../../docs/guides/alerts.md");
+const SETTLE: &str = include_str!("../../../../docs/guides/settle.md");
 
 struct Shop {
     store: SqliteStore,
@@ -60,7 +61,7 @@ impl Shop {
 
     /// Runs the commands of a section, and answers their question with yes.
     async fn follow(&self, heading: &str) -> Said {
-        let lines = block(RUNBOOK, heading, "sh").replace(" --why", " --yes --why");
+        let lines = block(SETTLE, heading, "sh").replace(" --why", " --yes --why");
         paste(self.folder.path(), &lines).await
     }
 }
@@ -87,7 +88,7 @@ async fn an_outage_with_declines_and_absent_rows_is_worked_through() {
     // The call with two rows is still in doubt, and so is the one without a row.
     for (key, language) in [("k4", "sh"), ("k5", "text")] {
         let shown = paste(shop.folder.path(), &format!("idem show {key}")).await;
-        let line = block(RUNBOOK, "Look up the rest", language).replace("NAME@VERSION", version(&shown));
+        let line = block(SETTLE, "Look up the rest", language).replace("NAME@VERSION", version(&shown));
         assert_eq!(paste(shop.folder.path(), &line.replace(" --why", " --yes --why")).await.code, 0);
     }
 

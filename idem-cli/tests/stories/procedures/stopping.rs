@@ -9,22 +9,19 @@ use idem::{BoxError, Fingerprint, JobName, KeyId, Operation, Policy, Scope, Stor
 use idem_test_kit::name_of;
 
 use super::{
-    paste,
+    block, paste,
     restoring::{PAYOUT, pay_out},
     tutorial::{Mode, Tutorial},
 };
 
 const PAGE: &str = include_str!("../../../../docs/guides/alerts.md");
+const HELP: &str = include_str!("../../../src/help/jobs.txt");
 const NOTICE: JobName<()> = JobName::new("notice");
 
-/// Returns the code block of the section that has these words.
+/// Returns the indented script of `idem jobs --help` that has these words.
 fn step(words: &str) -> &'static str {
-    let (_, section) = PAGE.split_once("# Stop this account\n").expect("the heading");
-    section
-        .split("```")
-        .filter_map(|code| code.strip_prefix("sh\n"))
-        .find(|it| it.contains(words))
-        .expect("a block")
+    let (_, section) = HELP.split_once("The jobs of one account:\n").expect("the heading");
+    section.split("\n\n").find(|it| it.starts_with("      ") && it.contains(words)).expect("a script")
 }
 
 /// A request of the account queues a payout, and a job that pays nothing.
@@ -66,7 +63,7 @@ async fn no_payout_of_the_stopped_account_is_made_and_each_other_job_stays() {
     queue(&service, "acct_1", "later", Duration::from_hours(1)).await;
     queue(&service, "acct_2", "honest", Duration::ZERO).await;
 
-    let stopped = run(&format!("{} --yes", step("idem stop --scope").trim_end())).await;
+    let stopped = run(&format!("{} --yes", block(PAGE, "Stop this account", "sh").trim_end())).await;
     assert!(stopped.text.contains("at least 6 unpublished messages"), "{stopped:?}");
     let listed = run(step("idem list")).await;
     assert_eq!(["payout", "notice"].map(|job| listed.text.matches(job).count()), [3, 3], "{listed:?}");
