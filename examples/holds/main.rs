@@ -1,6 +1,6 @@
 //! Two holds on a card: one for a ticket, which is captured at once, and one for a rental car, which is captured later.
 //!
-//! "A hold with a deadline" in `docs/guides/charge.md` gives the reasons for this code.
+//! `README.md` in this folder gives the reasons for this code.
 //!
 //! ```text
 //! cargo run --example holds

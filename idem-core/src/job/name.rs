@@ -43,6 +43,21 @@ use crate::{
 /// assert_eq!(payout.message("invoice 7", 500)?.topic(), "idem.job.payout_through_acme");
 /// # Ok::<_, idem_core::BoxError>(())
 /// ```
+///
+/// # Keys and inputs
+///
+/// `docs/guides/jobs.md` has the rules for a job's keys. These cases are rarer:
+///
+/// * **Never change the form of an existing job's keys,** not even to mend one that has a timestamp or a serial
+///   id. If you change `(id, period)` to `(id, period, attempt)`, an unfinished job gets a second key, and
+///   charges again. A row's version can serve as the number of the attempt.
+/// * **If your keys contain serial ids,** use `AUTOINCREMENT` on SQLite, and move the sequence far ahead after a
+///   restore or an asynchronous failover. Otherwise a new row is mistaken for an old one, and is never paid.
+/// * **The input is stored as JSON, so old and new code both read it.** A new version must decode the inputs of
+///   unfinished jobs. A job with a field that the running code lacks waits for code that reads it. So to retire
+///   a field, keep it with `#[serde(default, skip_serializing)]`.
+/// * `Service::job` panics if you register two jobs with the same name, but it cannot see the other services
+///   that share the table of keys.
 pub struct JobName<I, O = (), D = ()> {
     name: &'static str,
     policy: fn() -> Policy,
@@ -113,6 +128,9 @@ impl<I, O, D> JobName<I, O, D> {
     /// Cancels a key, and returns its status afterwards: anything but `Cancelled` means that a run has come
     /// first. **The cancellation commits by itself,** and the other warnings of [`Job::cancel`] apply too.
     ///
+    /// The cancellation of a delayed job lasts at least until the job's time plus its retention. If no relay takes
+    /// the job's message before the cancellation expires, the job runs after all.
+    ///
     /// # Errors
     /// As for [`Job::cancel`].
     ///
@@ -155,6 +173,11 @@ where
     /// Several messages with one key and input run the job once, for as long as the key is kept. The topic is
     /// `idem.job.` and the job's name, with `_` for each space.
     ///
+    /// The relay drops a message whose key has already run, counts it, and logs it at the level INFO.
+    ///
+    /// If one job has to start another, queue the second job instead of calling its `run`. Each running job holds
+    /// one of the engine's permits. If jobs that wait for other jobs hold them all, the jobs that they start fail.
+    ///
     /// # Errors
     /// [`Invalid`] if [`Job::run`] would refuse the name, the key, the input or the policy.
     #[doc(alias = "enqueue", alias = "queue")]
@@ -167,7 +190,7 @@ where
     /// compiles only for a name that declares its [longest delay](JobName::longest_delay).
     ///
     /// To move a job, raise a version in your row and queue the job under it, in one transaction. The job's
-    /// first step has to take that row, as "Moving a job" in the guide on jobs shows.
+    /// first step has to take that row, as "Moving a job" in `examples/subscriptions/README.md` shows.
     ///
     /// * Until its time, no gauge, alert or check counts a delayed job as waiting.
     /// * A job that was moved stays in `idem jobs` until its old time, beside its replacement.

@@ -43,8 +43,11 @@ impl Effect {
     ///
     /// # After a freeze
     ///
-    /// idem holds back a call that has been suspended for half a lease, until the store has renewed its
-    /// lease. `docs/reference/twice.md` describes this rule, and the calls that cannot be held back.
+    /// A process can freeze inside the call before it has sent anything. Its lease then expires, a reconciliation
+    /// correctly finds nothing, and another process pays. So idem holds back a call that has been suspended for
+    /// half a lease, by either the monotonic or the wall clock, until the store has renewed its lease. The store
+    /// accepts either that renewal or a decision, whichever comes first. A call that is merely slow is not
+    /// affected. `docs/reference/twice.md` lists the calls that cannot be held back.
     ///
     /// This rule can leave an operation in doubt that would otherwise have had a result. In the following
     /// cases idem drops the call, even if the provider's reply is already waiting:
@@ -66,6 +69,10 @@ impl Effect {
     /// before the operation has ended. It gets a commit of its own before a further effect or step, if the
     /// run ends without a response, and wherever the store cannot commit it with the response. SQLite cannot,
     /// and there this costs a keyed effect a sync.
+    ///
+    /// On Postgres, the `begin` or `write_set` that ends the operation commits the result. If no run follows a crash
+    /// within the effect's window, the operation is in doubt. In memory, this setting does no harm but saves nothing.
+    /// Processes with and without it can resume each other's operations.
     ///
     /// The result of an effect that runs [at most once](Self::at_most_once) is still committed at once.
     #[must_use]
@@ -191,6 +198,23 @@ impl<T> fmt::Debug for EffectName<T> {
 /// `Fault` does not implement `Error`, so that `?` turns any error into [`Fault::Unknown`], which is the safe
 /// choice. Return a definite refusal, such as a declined card, as a value, which is recorded like any other
 /// result.
+///
+/// Operators see the full text of the error in the `idem` command and the console, even without `--reveal`. Keep
+/// card numbers and secrets out of it. idem shortens each URL in it to its host.
+///
+/// # Hidden retries
+///
+/// A failure describes the whole call only if your closure sends one request. With reqwest, build the client with
+/// `.retry(reqwest::retry::never())` and `.redirect(reqwest::redirect::Policy::none())`. Make an SDK send one
+/// request, with your key. In async-stripe, use `RequestStrategy::Idempotent`.
+///
+/// If an SDK or a proxy retries anyway, the first request may have charged, whatever the last response says.
+/// **Treat every call as a repeat, and never return [`Fault::not_done`],** even for a 429 or a failed connection.
+/// Return a value only for a charge, or for a decline that the provider stores under the key. See
+/// `after_hidden_retries` in the repository's `tests/servers/handlers/hidden_retries.rs`.
+///
+/// Your clients then see more 503s, and a request that the provider always refuses with 400 waits for an
+/// operator. Do this only for a keyed effect, since a hidden retry of a call without a key can itself charge twice.
 #[derive(Debug)]
 pub enum Fault {
     /// This call certainly did nothing, as after a refused connection. An earlier call may still have

@@ -104,6 +104,10 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// A relay runs a [queued job](crate::JobName::message) that it [has](Self::job), and never gives one to a
 /// publisher. The message counts as published when the job has ended or is cancelled.
 ///
+/// A job that is committed through the store starts at once on a relay that uses the same store or a clone of
+/// it. If the job is committed in another way, or the relay is in another process, the job waits for the next
+/// poll, which comes once a second.
+///
 /// | if | the relay |
 /// |---|---|
 /// | the job has ended, now or earlier, or its key is cancelled | marks the message as done, as if it had published it. |
@@ -111,7 +115,7 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// | the input does not decode | counts a try, since a newer process may be able to read it. |
 /// | the input has a member that the job's type lacks | reports a failure, but counts no try, and leaves the job to a process that reads it. |
 /// | the job is stopped, as by `idem stop` | counts a try, and does not run the job. |
-/// | the process is killed during the job | keeps trying, and logs "another run has the key" until the job's lease has expired. These tries count. Then the relay or the worker resumes the job. The relay resumes such jobs one at a time, and stops one that keeps killing its process, by the limits in the guide `idem::guide::abandoned`. |
+/// | the process is killed during the job | keeps trying, and logs "another run has the key" until the job's lease has expired. These tries count. Then the relay or the worker resumes the job. The relay resumes such jobs one at a time, and stops one that keeps killing its process, by [the worker's limits](crate::worker::Worker#limits). |
 /// | the job waits for its turn among such jobs | waits for up to 5 s, and at most half of [`within`](Self::within). If the turn does not come, it reports a failure but counts no try. It tries again after the job's usual pause, and at least 8 s. |
 /// | the job takes longer than `within`, 10 s by default | counts a try. The job continues, and a later try finds that it has ended. |
 /// | the job has had 20 tries, and its operation is open or in doubt | leaves the job to the worker, and reads its status every 12 to 15 minutes until it has ended. The message holds its order key, and the alert `IdemOutboxLate` keeps firing. With [`skip_dead_letters`](Self::skip_dead_letters), the message becomes a dead letter. |
@@ -128,6 +132,20 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// Between two polls, the relay logs only the first failure of each job name as a warning, and the others at
 /// the level DEBUG. Each of the relay's lines about a job has the job's name in the field `job`. A line about
 /// several messages lists their names.
+///
+/// ## Limits of queued jobs
+///
+/// * Set [`within`](Self::within) above the time that your jobs take, or each slow run uses up tries. Above
+///   30 s, raise [`lease`](Self::lease) too. After `Policy::max_execution`, a run loses its lease but is not
+///   stopped. The next try can then start while that run continues, and repeats its open call.
+/// * Only an open operation can be stopped. To end a job that has done nothing yet, call `Job::cancel` or
+///   `idem jobs cancel`.
+/// * **A message runs again if it is tried after its key's retention.** So keep the retention far above the
+///   relay's longest backoff and its longest downtime. Before you retry a dead letter that is older than the
+///   retention, check your rows. After 30 days, a retry of many jobs skips it.
+/// * **An order key is not a lock.** It runs committed jobs one after the other. On Postgres, the job of a
+///   transaction that commits late can start while a later one runs, unless both transactions first lock the
+///   same row.
 ///
 /// ## Which job starts next
 ///

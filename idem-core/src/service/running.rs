@@ -80,6 +80,11 @@ impl Running {
     /// during another one waits for its turn. The service stays open, so you can call it again. Call
     /// [`stop`](Self::stop) before the process exits. If more rows expire than the calls delete, also run `idem sweep`.
     ///
+    /// Set the timeouts of the host and of its timer to `within` plus the time of your slowest handler. A pass
+    /// continues if the timer hangs up, but the host may then freeze it. Do not stretch the interval to hours: idem
+    /// can repeat an interrupted charge only while the provider remembers its key, and the worker does not make the
+    /// first call for a request that is older than `Worker::max_age`.
+    ///
     /// Work can remain although it is due:
     ///
     /// * **Each call reads the outbox from its start.** If a backlog that cannot run, such as 250,000 jobs behind a

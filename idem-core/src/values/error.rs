@@ -293,6 +293,8 @@ impl From<Invalid> for Error {
 /// }
 /// assert!(event("").is_err_and(|error| error.0.to_string().starts_with("scope must be")));
 /// ```
+///
+#[doc = include_str!("convert_errors.md")]
 #[macro_export]
 macro_rules! convert_errors {
     ($own:ty) => {

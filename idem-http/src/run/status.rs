@@ -33,6 +33,9 @@ impl Idempotency {
     ///
     /// A stored body that is not UTF-8 is in `body_base64` instead of `body`.
     ///
+    /// When its retention has passed, a key is first `expired` and later `unknown`, and a request with that key
+    /// starts a new operation.
+    ///
     /// If your service does not [store its requests](Self::store_requests), a client that keeps getting
     /// `running` has to retry, even without `needs_retry`.
     ///
@@ -49,6 +52,10 @@ impl Idempotency {
     /// the retention of this policy.
     ///
     /// It responds like [`status`](Self::status): with 200 if the key is cancelled, and else with 409.
+    ///
+    /// A cancellation succeeds only if the key is unused, or if all its runs have failed before any effect or
+    /// step. So a key cannot be cancelled once its request has reserved an order. If a cancellation and a request
+    /// arrive together, exactly one of them wins.
     pub fn cancel(&self) -> impl Fn(Parts) -> ResponseFuture + Clone + Send + Sync + use<> {
         self.handler_of(KeyAction::Cancel)
     }

@@ -33,6 +33,16 @@ const MAX_REPEATS: usize = 3;
 /// Nothing is sent before [`complete`](Self::complete). Under load, several write sets share a transaction,
 /// which makes them faster than [`PostgresStore::begin`]. Use that one if you need a result of a statement.
 ///
+/// The handler gets no rows back, so generate ids beforehand. A job calls [`finish`](Self::finish) instead of
+/// `complete`. The stores for Postgres and SQLite have the same methods, and give messages the same ids.
+/// Processes with and without write sets can resume each other's operations.
+///
+/// **As long as a statement keeps failing, the client gets 503, and a card stays charged without a row in your
+/// table.** Use `begin` if you want to turn a constraint violation into a response.
+///
+/// Under moderate load on a distant server, a write set can be slower than `begin`, because it waits for a
+/// shared transaction. `docs/performance.md` has the measurements.
+///
 /// Write sets in one transaction run one after the other, at READ COMMITTED, and see the same `now()`. If a
 /// statement fails, waits 50 ms for a lock or takes 250 ms, all are rolled back, and each runs again alone.
 ///

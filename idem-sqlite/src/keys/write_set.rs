@@ -38,6 +38,13 @@ const MAX_REPEATS: usize = 3;
 /// commit, which makes them faster than [`SqliteStore::begin`]. Use that one if you need a result of a
 /// statement.
 ///
+/// The handler gets no rows back, so generate ids beforehand. A job calls [`finish`](Self::finish) instead of
+/// `complete`. The stores for Postgres and SQLite have the same methods, and give messages the same ids.
+/// Processes with and without write sets can resume each other's operations.
+///
+/// **As long as a statement keeps failing, the client gets 503, and a card stays charged without a row in your
+/// table.** Use `begin` if you want to turn a constraint violation into a response.
+///
 /// Write sets share the store's own commits, and return once their commit is on disk. Those in one
 /// transaction run one after the other. If one fails, all are rolled back, and each runs again alone. A write
 /// set always runs alone if:

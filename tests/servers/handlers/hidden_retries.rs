@@ -1,4 +1,4 @@
-//! An SDK that sends a call again by itself, as in `docs/guides/charge.md`.
+//! An SDK that sends a call again by itself, as in the documentation of `Fault`.
 
 use std::{
     collections::{BTreeMap, VecDeque},

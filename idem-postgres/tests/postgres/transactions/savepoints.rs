@@ -151,7 +151,7 @@ async fn bare_sqlx_rolls_back_two_levels_for_a_begin_that_fails_or_is_dropped() 
             !tx.is_in_transaction(),
             "{times_out}: sqlx now rolls back once. When that version is the oldest that idem accepts, remove the \
              sentences about a savepoint that fails to begin from `OperationTx`, `PostgresStore::commit` and \
-             docs/guides/rows.md"
+             docs/guides/handlers.md"
         );
     }
 }
@@ -169,6 +169,6 @@ async fn bare_sqlx_keeps_a_savepoint_after_a_rollback_to_it() {
     assert!(
         committed.is_ok() && shop.orders().await == 0,
         "{committed:?}: sqlx no longer loses the row. When that version is the oldest that idem accepts, remove \
-         the sentences about a cancelled commit of a savepoint from `OperationTx` and docs/guides/rows.md"
+         the sentences about a cancelled commit of a savepoint from `OperationTx` and docs/guides/handlers.md"
     );
 }

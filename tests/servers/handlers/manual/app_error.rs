@@ -1,4 +1,4 @@
-//! The error type of the guide on resumable handlers, shared by a route and a job.
+//! The error type in the documentation of `convert_errors!`, shared by a route and a job.
 
 #![expect(dead_code, unreachable_pub, reason = "it stands as in the guide")]
 
@@ -50,7 +50,7 @@ impl IntoResponse for AppError {
 fn the_type_is_that_of_the_guide() {
     let (_, rest) = include_str!("app_error.rs").split_once("begins.\n").unwrap();
     let (code, _) = rest.split_once("// The guide's code ends").unwrap();
-    assert!(include_str!("../../../../docs/guides/resume.md").contains(code));
+    assert!(include_str!("../../../../idem-core/src/values/convert_errors.md").contains(code));
 }
 
 #[tokio::test]

@@ -1,4 +1,6 @@
-//! The guide's batch of rows. A list that is only recorded is paid again by the next batch.
+//! The batch of rows that the documentation of `Operation::effects` describes.
+//!
+//! A list that is only recorded is paid again by the next batch.
 
 use std::{
     collections::BTreeMap,
@@ -56,7 +58,8 @@ mod on_postgres {
 
     type Store = PostgresStore;
 
-    /// The outer condition skips a row that another batch has claimed meanwhile.
+    /// The outer condition skips a row that another batch has claimed meanwhile. `IN` could compare each due
+    /// row with a thousand others.
     const CLAIM: &str = "UPDATE payouts SET state = 'claimed'
         WHERE state = 'due' AND id = ANY (ARRAY(SELECT id FROM payouts WHERE state = 'due' LIMIT 1000))
         RETURNING id, payee, cents";

@@ -18,12 +18,15 @@ use idem::{
 use super::{call, install};
 use crate::rig::{app, idem, memory, request};
 
-mod batches {
+mod handlers {
     use std::collections::BTreeMap;
+
+    use idem::{error::ErrorKind, testing::Quirk};
 
     use super::*;
 
-    handlers_of!("batches");
+    handlers_of!("handlers");
+    include!("effects/till.rs");
 
     async fn pay_out(payee: &str, cents: u64, key: &str) -> Result<Option<String>, ProviderError> {
         call(format!("{payee} {cents}"), key).await.map(Some)
@@ -44,14 +47,6 @@ mod batches {
         })
         .await;
     }
-}
-
-mod charge {
-    use idem::{error::ErrorKind, testing::Quirk};
-
-    use super::*;
-
-    handlers_of!("charge");
 
     thread_local! {
         static IS_SOLD_OUT: Cell<bool> = const { Cell::new(false) };
@@ -128,7 +123,7 @@ mod abandoned {
     use super::*;
     use crate::rig::Checked;
 
-    handlers_of!("abandoned");
+    handlers_of!("worker");
 
     async fn pays_its_account(trial: &Trial<MemoryHarness>, app: &Router) -> Checked {
         let mut request = request("5");

@@ -1,4 +1,4 @@
-//! The program that opens docs/guides/first-job.md.
+//! The program without a service in docs/guides/jobs.md.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use idem::{
 
 use super::{call as pay, install};
 
-handlers_of!("first-job");
+handlers_of!("jobs");
 
 #[tokio::test]
 async fn an_invoice_is_paid_once_wherever_its_job_fails() {

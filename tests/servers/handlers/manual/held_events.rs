@@ -1,4 +1,8 @@
 //! The guide's webhook for a sender that holds later events behind a failed one.
+//!
+//! Check the signature before `accept`, and call it only for an event that reports a success. With other
+//! senders, write your rows in the webhook itself, which is simpler. A job is also the way to run that code
+//! under `crash_test`.
 
 use std::{collections::VecDeque, time::Duration};
 

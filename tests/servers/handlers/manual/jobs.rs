@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::rig::{self, app, idem, number, postgres, request, tables};
 
-handlers_of!("jobs");
+include!("jobs/accept.rs");
 
 #[tokio::test]
 async fn an_accepted_payout_is_queued_once() {
@@ -33,7 +33,7 @@ async fn an_accepted_payout_is_queued_once() {
 mod on_postgres {
     use super::{PostgresStore as SqliteStore, *};
 
-    handlers_of!("jobs");
+    include!("jobs/accept.rs");
 
     #[tokio::test]
     async fn a_trial_runs_the_payout_that_its_request_has_queued() {

@@ -159,7 +159,7 @@ mod tenants {
 mod commits {
     use super::*;
 
-    handlers_of!("commits");
+    include!("transactions/fewer_commits.rs");
 
     #[tokio::test]
     async fn a_book_is_paid_and_announced_once() {
@@ -254,7 +254,8 @@ mod rows {
 
     use super::*;
 
-    handlers_of!("rows");
+    handlers_of!("events");
+    include!("transactions/steps.rs");
 
     #[tokio::test]
     async fn two_keys_that_wait_for_one_balance_spend_it_once() {

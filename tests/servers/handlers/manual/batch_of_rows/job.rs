@@ -6,6 +6,9 @@ struct App {
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 
+/// Claims up to 1,000 due rows, pays them, and queues its next part until no row is due. `CLAIM` is in
+/// `../batch_of_rows.rs`, for each store. `bank.pay` returns `None` only for a definite refusal.
+///
 /// Its key and its input are a date, and the number of the part.
 const PAY_DUE: JobName<(String, u32)> = JobName::new("pay due");
 
