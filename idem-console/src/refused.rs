@@ -23,6 +23,10 @@ pub enum Refused {
     Store(#[from] StoreError),
 }
 
+/// Refuses a decision.
+///
+/// # Errors
+/// Always `Decision`.
 pub fn refused<T>(why: impl Into<String>) -> Result<T, Refused> {
     Err(Refused::Decision(why.into()))
 }

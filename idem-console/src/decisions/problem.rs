@@ -61,7 +61,9 @@ fn sentence(group: &[&Problem]) -> Option<String> {
         Problem::About { why, .. } if is_same => format!("{}: {why}", subjects(group)),
         Problem::General(why) => why.clone(),
         _ if others.is_empty() => first.to_string(),
-        _ => format!("{first}. The same holds for {}", subjects(others)),
+        Problem::About { .. } | Problem::Operation { .. } => {
+            format!("{first}. The same holds for {}", subjects(others))
+        }
     })
 }
 

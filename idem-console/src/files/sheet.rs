@@ -47,14 +47,18 @@ pub struct Sheet {
     has_undecoded: bool,
 }
 
+/// A row that has a filled cell.
 #[derive(Clone)]
+#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct Row {
     /// As a spreadsheet counts: from 1, with empty rows, and without the line breaks inside a cell.
     pub number: usize,
+    /// From left to right.
     pub cells: Vec<String>,
 }
 
 impl Row {
+    /// Returns an empty text for a column that the row lacks.
     pub fn cell(&self, column: usize) -> &str {
         self.cells.get(column).map_or("", String::as_str)
     }
@@ -120,6 +124,9 @@ fn split_at_header<'a>(rows: &'a [Row], names: &[&str]) -> Result<(&'a Row, &'a 
 }
 
 /// Finds the only column of this name.
+///
+/// # Errors
+/// There is none, or there are several.
 pub fn column(header: &Row, name: &str) -> Result<usize, String> {
     let all = |fits: &dyn Fn(&str) -> bool| -> Vec<_> {
         (0..header.cells.len()).filter(|at| fits(header.cell(*at))).collect()

@@ -3,7 +3,9 @@
 /// For whom a sentence is written.
 #[derive(Clone, Copy, Debug)]
 pub enum Audience {
+    /// A user of `idem`, who has flags.
     Command,
+    /// A user of the web console, who has fields.
     Page,
 }
 

@@ -4,8 +4,8 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let (copies, mut names) = (PathBuf::from(env::var("OUT_DIR")?), Vec::new());
-    let mut pages = vec![PathBuf::from("../../README.md")];
-    for entry in fs::read_dir("../../docs/guides")? {
+    let mut pages = vec![PathBuf::from("../../../README.md")];
+    for entry in fs::read_dir("../../../docs/guides")? {
         pages.push(entry?.path());
     }
     // A copy must not outlive its page.
@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     println!("cargo::rustc-env=PAGES={}", names.join(" "));
-    println!("cargo::rerun-if-changed=../../README.md\ncargo::rerun-if-changed=../../docs/guides");
+    println!("cargo::rerun-if-changed=../../../README.md\ncargo::rerun-if-changed=../../../docs/guides");
     Ok(())
 }
 

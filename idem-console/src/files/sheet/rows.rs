@@ -15,10 +15,14 @@ use crate::Refused;
 const LONGEST_ROW: usize = 64 << 20;
 
 /// The rows that have a filled cell. An error is a [`Refused`], unless the source has failed.
+#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct Rows<R>(Parser<Text<R>>);
 
 impl<R: Read> Rows<R> {
     /// Finds the separator of a file whose header may have these `names`.
+    ///
+    /// # Errors
+    /// The file is no text, or cannot be read.
     pub fn open(source: R, encoding: Encoding, names: &[&str]) -> Result<Self, BoxError> {
         let text = Text::open(source, encoding).map_err(cause)?;
         let instructed = instructed(text.start());

@@ -13,8 +13,11 @@ use crate::{
     text::{flag::Audience, sanitize::visible},
 };
 
+/// A header, and the rows below it.
+#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct Table<R> {
     rows: Rows<R>,
+    /// The row with the names of the columns.
     pub header: Row,
     /// The rows that were read to find the header, and then one row, so that the last one is known as such.
     ahead: VecDeque<Row>,
@@ -29,6 +32,9 @@ struct Seen {
 
 impl<R: Read> Table<R> {
     /// Finds the header, which is the first full row with the most of these names.
+    ///
+    /// # Errors
+    /// The file has no header, or cannot be read.
     pub fn open(source: R, encoding: Encoding, names: &[&str]) -> Result<Self, BoxError> {
         let mut rows = Rows::open(source, encoding, names)?;
         let head = rows.by_ref().take(HEAD).collect::<Result<Vec<_>, _>>()?;
@@ -42,6 +48,9 @@ impl<R: Read> Table<R> {
     }
 
     /// Returns the next row. A row that is wider than most others is refused only at the end of the file.
+    ///
+    /// # Errors
+    /// The cells of a row may have moved, or the file cannot be read.
     pub fn next_row(&mut self) -> Result<Option<Row>, BoxError> {
         loop {
             while self.ahead.len() < 2
@@ -63,6 +72,7 @@ impl<R: Read> Table<R> {
         }
     }
 
+    /// Refuses the row of this number for its number of cells.
     pub fn ragged(&self, number: usize) -> Refused {
         Refused::Decision(format!("row {number}: {}", self.widths_so_far(None).ragged()))
     }

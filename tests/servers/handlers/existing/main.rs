@@ -29,7 +29,7 @@ macro_rules! shop_and_tests {
         }
 
         use example::{
-            app::*, auth::*, handlers::*, old_handlers::*, repository::*, routes::*, sqlite_repository::*, *,
+            app::*, auth::*, handlers::*, old_handlers::*, repository::*, routes::*, sqlite_repository::*,
         };
 
         #[path = "cases"]

@@ -1,5 +1,13 @@
 //! An operation that the test itself ends, so that it decides which write sets wait together.
 
+#![expect(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    clippy::missing_errors_doc,
+    clippy::missing_panics_doc,
+    reason = "it fails like the test, and owns its task"
+)]
+
 use std::time::Duration;
 
 use idem_core::{
@@ -17,6 +25,7 @@ pub struct Running {
 }
 
 impl Running {
+    /// Claims the key, and hands its operation to the test.
     pub async fn start(store: impl KeyStore, key: &str) -> (Self, Operation) {
         let (hand_over, operation) = oneshot::channel();
         let (result, ended) = oneshot::channel::<Result<Completed, Error>>();

@@ -17,10 +17,10 @@ use tokio::sync::Barrier;
 
 use super::{Bank, DataError, InvoiceHold, Refund, Refusal, Repository, Reservation};
 
-pub(super) const WAITS_FOR_KILL: &str = "waiting to be killed";
+pub(crate) const WAITS_FOR_KILL: &str = "waiting to be killed";
 
 #[derive(Clone)]
-pub(super) enum Mishap {
+pub(crate) enum Mishap {
     Error,
     Panic,
     /// A refusal of the repository, or a decline of the bank.
@@ -34,26 +34,26 @@ pub(super) enum Mishap {
 
 /// The mishaps that are still to come, each at a point such as `before reserve` or `after charge`.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     mishaps: Mutex<Vec<(String, Mishap)>>,
     delay: Mutex<Duration>,
 }
 
 impl Plan {
-    pub(super) fn add(&self, point: &str, mishap: Mishap) {
+    pub(crate) fn add(&self, point: &str, mishap: Mishap) {
         self.mishaps.lock().unwrap().push((point.to_owned(), mishap));
     }
 
-    pub(super) fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.mishaps.lock().unwrap().is_empty()
     }
 
-    pub(super) fn delay(&self, by: Duration) {
+    pub(crate) fn delay(&self, by: Duration) {
         *self.delay.lock().unwrap() += by;
     }
 
     /// The shop's clock moves only by delays.
-    pub(super) fn now(&self) -> SystemTime {
+    pub(crate) fn now(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + *self.delay.lock().unwrap()
     }
 
@@ -89,7 +89,7 @@ impl Plan {
     }
 }
 
-pub(super) struct FailingRepository(pub(super) Arc<dyn Repository>, pub(super) Arc<Plan>);
+pub(crate) struct FailingRepository(pub(super) Arc<dyn Repository>, pub(super) Arc<Plan>);
 
 #[async_trait]
 impl DataLayer for FailingRepository {
@@ -136,9 +136,9 @@ failing! {
 }
 
 /// Its ledger is a file, which outlives a killed process. A line has a key, and the cents or `declined`.
-pub(super) struct FileBank {
-    pub(super) ledger: PathBuf,
-    pub(super) plan: Arc<Plan>,
+pub(crate) struct FileBank {
+    pub(crate) ledger: PathBuf,
+    pub(crate) plan: Arc<Plan>,
 }
 
 impl FileBank {
@@ -154,17 +154,17 @@ impl FileBank {
     }
 
     /// Returns the cents of each charge. Those of a refund are negative.
-    pub(super) fn payments(&self) -> Vec<i64> {
+    pub(crate) fn payments(&self) -> Vec<i64> {
         self.lines().into_iter().filter_map(|(_, outcome)| outcome.parse().ok()).collect()
     }
 
     /// Returns the id of the charge with this key, unless it was declined.
-    pub(super) fn find(&self, key: &str) -> Option<String> {
+    pub(crate) fn find(&self, key: &str) -> Option<String> {
         let number = self.lines().iter().position(|line| line.0 == key && line.1 != "declined")?;
         Some(format!("py_{number}"))
     }
 
-    pub(super) fn forget_keys(&self) {
+    pub(crate) fn forget_keys(&self) {
         self.write(self.lines().into_iter().map(|(_, outcome)| ("forgotten".to_owned(), outcome)));
     }
 
