@@ -78,6 +78,7 @@ impl SqliteHarness {
         &self.url
     }
 
+    #[cfg(feature = "suites")]
     pub(crate) fn is_encrypted(&self) -> bool {
         self.keyring.is_some()
     }
