@@ -167,12 +167,12 @@ async fn run(service: &Service, order: Order, entry: Entry) -> (Told, String) {
         }
         Ok(Answer::InProgress { .. }) => (Told::Open, "\"in progress\"".to_owned()),
         Ok(Answer::InDoubt { .. }) => (Told::Open, "\"in doubt\"".to_owned()),
-        // docs/guides/retention.md
+        // docs/guides/stored-data.md
         Ok(Answer::ExpiredUnfinished) => (Told::Expired, "\"expired unfinished\"".to_owned()),
         Ok(other) => (Told::Open, format!("{other:?}")),
         Err(RunError::Panicked) => (Told::Open, "a panic".to_owned()),
         Err(RunError::Work(error)) => {
-            // The error is about one effect, and not about earlier ones: docs/guides/abandoned.md.
+            // The error is about one effect, and not about earlier ones: docs/guides/worker.md.
             let is_not_done = error.kind() == ErrorKind::EffectNotDone
                 && entry == Entry::Prepared
                 && service.engine.status(&id).await.is_ok_and(|status| status == KeyStatus::Unknown);

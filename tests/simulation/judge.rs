@@ -24,7 +24,7 @@ pub(crate) use letters::JobMessage;
 
 /// After so many rounds without progress, the worker has to have given up.
 const TRIES: usize = 6;
-/// The runs of workers that one operation may kill, at first and after each finding: docs/guides/abandoned.md.
+/// The runs of workers that one operation may kill, at first and after each finding: docs/guides/worker.md.
 const DEATHS: usize = 3;
 /// What waits then is watched for so many more.
 const WATCHED: usize = 4;
@@ -234,7 +234,7 @@ impl Judge {
             verdicts
                 .push((Symptom::OtherData, format!("was for {} cents, and not for {cents}", key.cents())));
         }
-        // A repeatable call counts as begun only once it has a result: docs/guides/resume.md.
+        // A repeatable call counts as begun only once it has a result: docs/guides/handlers.md.
         let history = &facts.keys[&key];
         let is_voided =
             |number: &u8| deeds.charges.iter().any(|it| it.request.call.number == *number && it.is_voided);
@@ -338,7 +338,7 @@ impl Judge {
                 ));
             }
             let (calls, aborts) = rest.counts.get(&key).copied().unwrap_or((history.calls, history.aborts));
-            // The worker keeps trying an operation that is listed as blocked: docs/guides/abandoned.md.
+            // The worker keeps trying an operation that is listed as blocked: docs/guides/worker.md.
             if !is_consumed && history.calls > calls && !stays_listed {
                 let words =
                     format!("has caused {} calls, goes on, and is not steadily listed", history.calls);
@@ -350,7 +350,7 @@ impl Judge {
                     format!("has killed {} processes, and goes on", history.aborts),
                 ));
             }
-            // A finding begins the count anew, and a run that dies counts as a death: docs/reference/limits.md.
+            // A finding begins the count anew, and a run that dies counts as a death: docs/reference/settings.md.
             let [failed, succeeded] = history.misses.map(|it| it.saturating_sub(history.deaths));
             if failed > 3 * (1 + history.findings) || succeeded > 1 + history.findings {
                 let words =
@@ -381,13 +381,13 @@ fn of_answers(facts: &Facts, key: Key, entry: Entry, deeds: &Deeds<'_>) -> Verdi
             Told::Final(what) if !ends.contains(&&**what) => {
                 Some((Symptom::Unfounded, format!("has the answer \"{what}\" without such an order")))
             }
-            // A cancel and an erase give the work up: docs/guides/retention.md.
+            // A cancel and an erase give the work up: docs/guides/stored-data.md.
             Told::Acknowledged
                 if ends.is_empty() && !history.is_erased && !history.told.contains(&Told::Cancelled) =>
             {
                 Some((Symptom::AcknowledgedUnbooked, "is acknowledged, and has no order".to_owned()))
             }
-            // docs/guides/retention.md
+            // docs/guides/stored-data.md
             Told::Expired if !facts.has_dropped_content && !history.is_erased => {
                 Some((Symptom::Disagreement, "is expired within its retention".to_owned()))
             }

@@ -17,7 +17,7 @@ use crate::{
     world::World,
 };
 
-/// The deploys of docs/guides/encryption.md. `C` is a key that only a wrong deploy has.
+/// The deploys of docs/guides/stored-data.md. `C` is a key that only a wrong deploy has.
 const KEYRINGS: [&str; 6] = ["", "A, read-only", "A", "A, B", "B, A", "B"];
 
 /// The places in [`KEYRINGS`] at which a story can begin.

@@ -75,7 +75,7 @@ pub(crate) enum What {
     RunJobs,
     Kill,
     Deploy(Routes),
-    /// The next deploy of docs/guides/encryption.md.
+    /// The next deploy of docs/guides/stored-data.md.
     Rotate,
     LoseKey {
         has_wrong_one: bool,

@@ -21,7 +21,7 @@ impl Judge {
         }
     }
 
-    /// The causes are those of docs/guides/abandoned.md and docs/reference/limits.md. A cause excuses only the
+    /// The causes are those of docs/guides/worker.md and docs/reference/settings.md. A cause excuses only the
     /// state that it leads to, and what no person is shown needs a worker that lacks the route.
     fn has_cause_to_wait(&self, facts: &Facts, key: Key, open: Open, releases: &[Release]) -> bool {
         let is_route = matches!(self.story.purchases[key.purchase].entry, Entry::Route | Entry::WholeHandler);
@@ -115,7 +115,7 @@ fn aborts(actions: &[Action]) -> bool {
 }
 
 /// A run is blocked if it skips a recorded effect, or if a step succeeds whose fallback has begun:
-/// docs/guides/resume.md.
+/// docs/guides/handlers.md.
 pub(super) fn may_take_another_path(actions: &[Action]) -> bool {
     actions.iter().any(|action| match action {
         Action::IfData { read: crate::program::Read::Live, .. } => true,

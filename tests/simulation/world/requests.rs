@@ -114,7 +114,7 @@ impl World<'_> {
 /// What a sensible client does.
 impl Facts {
     /// After the retention, a retry runs again (docs/reference/twice.md), and a cancel wrongly succeeds
-    /// (docs/guides/status.md). So a client gives up before that.
+    /// (docs/guides/http.md). So a client gives up before that.
     pub(crate) fn may_use(&self, key: Key) -> bool {
         self.keys.get(&key).is_none_or(|history| self.now + DAY < history.first_sent + RETENTION)
     }

@@ -1,4 +1,4 @@
-"""Three nodes under Patroni and etcd, with the settings of docs/guides/availability.md."""
+"""Three nodes under Patroni and etcd, with the settings of docs/guides/postgres.md."""
 
 import json
 import shutil

@@ -1,4 +1,4 @@
-"""A service that turns encryption on and rotates its key, by the deploys of docs/guides/encryption.md."""
+"""A service that turns encryption on and rotates its key, by the deploys of docs/guides/stored-data.md."""
 
 import asyncio
 import secrets
