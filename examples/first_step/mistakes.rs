@@ -7,6 +7,7 @@ use crate::shop::{Shop, User, internal};
 
 type Paid = Result<(StatusCode, Json<String>), StatusCode>;
 
+/// Each retry has another key, so the bank charges again.
 pub(crate) async fn random_key(
     State(shop): State<Shop>,
     Extension(user): Extension<User>,

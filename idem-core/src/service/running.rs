@@ -52,7 +52,8 @@ impl Running {
     }
 
     /// Returns `false` once the worker or the relay that this process has started has ended: after a panic,
-    /// with its runtime, or by a [stop](Self::stop). A process that has started neither is healthy.
+    /// with its runtime, or by a [stop](Self::stop). A process that has started neither is healthy. Such a panic
+    /// is also logged.
     ///
     /// It does not ask the store, so an outage of the database restarts no process.
     #[doc(alias = "is_running")]
