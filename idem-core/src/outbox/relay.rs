@@ -91,7 +91,8 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// message can never be published.
 ///
 /// A failure counts as a try only if the broker has taken another message since this message last failed. So
-/// a broker that is down makes no dead letters.
+/// a broker that is down makes no dead letters, and a message that fails while nothing else is published keeps
+/// being retried.
 ///
 /// If all messages of a topic in a batch fail, as with a full stream, the relay pauses this topic and
 /// continues with the others. It retries none of that topic's messages for five seconds. It then tries a few
