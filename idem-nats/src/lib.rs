@@ -35,8 +35,8 @@ use tracing::warn;
 /// Headers that begin with `nats-` get the spelling that the server obeys. A message becomes a dead letter at
 /// once if a `Nats-Expected-…` header does not hold, or if it is too large for the server or the stream.
 ///
-/// This crate turns on the provider `ring` of rustls. If another dependency turns on `aws-lc-rs`, rustls
-/// panics at the first TLS connection, unless `main` has called
+/// This crate turns on the provider `ring` of rustls. If another dependency turns on `aws-lc-rs`, as
+/// reqwest's feature `rustls` does, rustls panics at the first TLS connection, unless `main` has called
 /// `rustls::crypto::ring::default_provider().install_default()`.
 ///
 /// The context limits the wait for an acknowledgement, by default to 5 seconds.

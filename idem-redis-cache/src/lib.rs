@@ -45,7 +45,8 @@
 //! guessed body.
 //!
 //! For TLS, add `redis` 1.8 with `tokio-native-tls-comp` or `tokio-rustls-comp` to your own `Cargo.toml`. With
-//! rustls, call `CryptoProvider::install_default` before the cache connects.
+//! rustls, call `CryptoProvider::install_default` before the cache connects. Otherwise the connection may fail,
+//! and the service then runs without its cache.
 //!
 //! # Metrics
 //!

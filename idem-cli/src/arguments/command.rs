@@ -27,7 +27,9 @@ pub(crate) enum Command {
     List(List),
     /// Show an operation, and what the next request with its key gets
     ///
-    /// If there is no such record, it looks for a queued job.
+    /// For a running operation, it prints the call that the operation waits for. For a void that has not
+    /// succeeded, it prints the provider key of the call to be voided. If there is no such record, it looks
+    /// for a queued job.
     ///
     /// With --json, the fields of an operation include `warnings`, `cancelled`, `blocked`, `stopped`,
     /// `order`, `failure` and `notes`. A job between two tries also has `queued`, and `sealed` is for
@@ -212,7 +214,8 @@ pub(crate) enum Command {
     /// Erase the answers, results, requests, decisions and published messages of one account
     ///
     /// The scope has to match exactly. Write a scope that has several parts as JSON without spaces, such as
-    /// `--scope '[42,"POST","/charges"]'`, and erase each such scope separately.
+    /// `--scope '[42,"POST","/charges"]'`, and erase each such scope separately. `idem show KEY --reveal`
+    /// prints an operation's scope.
     ///
     /// An erase finds messages through their operation's record. It misses the messages of a record that was
     /// deleted or replaced, and those added with `Outbox::add`. Dead letters never expire, so an erase warns

@@ -67,6 +67,8 @@ pub(crate) struct Reconcile {
     ///
     /// An operation that has run within the last minute counts as running. It is blocked after its third run,
     /// which takes long behind a large backlog. `idem settle` does not need it to be blocked.
+    ///
+    /// If you lift a stop with `idem retry`, the worker books the call, and runs the rest of the handler too.
     #[arg(long)]
     pub(crate) blocked: bool,
     #[command(flatten)]

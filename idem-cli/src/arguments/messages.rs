@@ -62,7 +62,7 @@ pub(crate) struct Which {
     ///
     /// A topic that begins with `idem.job.` holds queued jobs. Such a job is a dead letter if it has failed 20
     /// times and has no open operation, or if its key was used with a different input. Pass its name in the list
-    /// to `idem show`.
+    /// to `idem show`. A retry within the key's retention does nothing twice.
     #[arg(long)]
     pub(crate) topic: Option<String>,
     /// Only messages whose own error contains this text, with its numbers or with `#` for each. A
