@@ -4,7 +4,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 /// Pages of the rustdoc. Their crates cannot compile the blocks, which are therefore marked `ignore`.
 const RUSTDOC: &[&str] =
-    &["../../idem-core/src/service/backends.md", "../../idem-postgres/src/store/tenants.md"];
+    &["../../../idem-core/src/service/backends.md", "../../../idem-postgres/src/store/tenants.md"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let (copies, mut names) = (PathBuf::from(env::var("OUT_DIR")?), Vec::new());
