@@ -54,8 +54,7 @@ async fn has_tables(file: &mut SqliteConnection) -> Result<bool, BoxError> {
     Ok(query.fetch_one(file).await.map_err(|error| CannotOpen(format!("the file: {error}")))?)
 }
 
-/// Only reads, and refuses a file without the tables.
-async fn file(url: &str) -> Result<SqliteConnection, BoxError> {
+async fn read_only_with_tables(url: &str) -> Result<SqliteConnection, BoxError> {
     let mut file = read_only(url).await?;
     if !has_tables(&mut file).await? {
         return Err("the tables are missing in this file. If the service is new, run `idem migrate`".into());
@@ -69,7 +68,7 @@ pub(crate) async fn store(database: &Database) -> Result<SqliteStore, BoxError> 
 
 pub(crate) async fn store_with(database: &Database, keys: Option<Keyring>) -> Result<SqliteStore, BoxError> {
     let url = url(database)?;
-    file(url).await?;
+    read_only_with_tables(url).await?;
     Ok(match keys {
         Some(keys) => SqliteStore::connect_encrypted(url, keys).await?,
         None => SqliteStore::connect(url).await?,
@@ -121,7 +120,7 @@ pub(crate) async fn backup(database: &Database, to: &Path) -> Output {
     if !is_chosen(database) {
         return Err(Invalid::new("backup", "used with a sqlite:// address; Postgres has pg_dump").into());
     }
-    let mut file = file(url(database)?).await?;
+    let mut file = read_only_with_tables(url(database)?).await?;
     let cannot = |error: &dyn Display| format!("cannot write {}: {error}", to.display());
     if to.symlink_metadata().is_ok() {
         return Err(cannot(&"it exists, and a backup replaces nothing").into());

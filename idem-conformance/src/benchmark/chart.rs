@@ -8,6 +8,7 @@ use super::Measurement;
 
 /// Okabe and Ito's colours, which stay distinct with colour blindness.
 const COLOURS: [&str; 6] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9"];
+// In pixels: the height of a row, the gap below a group, a panel's heading, and the length of the axis.
 const ROW: usize = 18;
 const GAP: usize = 8;
 const HEAD: usize = 40;

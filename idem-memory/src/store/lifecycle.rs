@@ -103,6 +103,7 @@ impl MemoryStore {
     }
 }
 
+/// Cuts the times to microseconds, as the other stores keep them, so that a copy compares as equal.
 fn in_micros(mut record: Record) -> Record {
     let Record { claimed_at, lease_until, created_at, expires_at, repeat_until, state, .. } = &mut record;
     [claimed_at, lease_until, created_at, expires_at].into_iter().for_each(round);

@@ -1,6 +1,7 @@
 //! `KeyStore` for Postgres.
 //!
-//! `Unencrypted` is the store below its encryption, and dereferences to the store.
+//! `Unencrypted` is the store below its encryption, and dereferences to the store. A call that can share a
+//! statement gives its batcher two forms of itself: a `row` for the batch, and `alone` for when no batch forms.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 

@@ -90,7 +90,7 @@ impl PassCursor {
             self.blocked_keys.clear();
         }
         self.blocked_keys.append(&mut batch.blocked_keys);
-        // A search that began at a floor may have skipped an earlier message of the same order key.
+        // A search that began at the floor of an order key (see `claim_in`) may have skipped an earlier message.
         let maybe_out_of_order = self.backlogs.remove_unlisted(&mut batch.messages);
         if !maybe_out_of_order.is_empty() {
             store.release_messages(request.token, &maybe_out_of_order).await?;

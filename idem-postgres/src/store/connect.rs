@@ -164,9 +164,12 @@ impl PostgresStore {
 /// transactions of other threads get the connection next.
 fn reopen_in_shared_runtime(pool: PgPoolOptions, server: Arc<OnceLock<Weak<Server>>>) -> PgPoolOptions {
     pool.after_connect(move |connection, _| {
-        // `is_left` holds if the caller is in a single-threaded runtime, on another thread than the one that
+        // `needs_shared_runtime` holds if the caller is in a single-threaded runtime, on another thread than the one that
         // created the store. Only then does `open` use the process's shared runtime.
-        let server = server.get().and_then(Weak::upgrade).filter(|server| server.creating_thread.is_left());
+        let server = server
+            .get()
+            .and_then(Weak::upgrade)
+            .filter(|server| server.creating_thread.needs_shared_runtime());
         Box::pin(async move {
             let Some(server) = server else { return Ok(()) };
             let shared = server

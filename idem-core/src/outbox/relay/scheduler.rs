@@ -12,10 +12,11 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::{
-    MAX_BATCHES, Relay, RelayReport,
+    Relay, RelayReport,
     batch::split_by_order_key,
     event,
     outcomes::Outcomes,
+    pass::MAX_BATCHES,
     wakeups::{Wakeups, next_search},
 };
 use crate::{

@@ -31,20 +31,20 @@ impl CreatingThread {
 
     /// Returns whether the caller is in a single-threaded runtime other than the shared one, and the store
     /// was created on another thread.
-    pub fn is_left(self) -> bool {
+    pub fn needs_shared_runtime(self) -> bool {
         !IN_SHARED_RUNTIME.get()
             && Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::CurrentThread)
             && thread::current().id() != self.0
     }
 
-    /// Returns the shared runtime if [`is_left`](Self::is_left) holds, and otherwise the caller's runtime.
+    /// Returns the shared runtime if [`needs_shared_runtime`](Self::needs_shared_runtime) holds, and otherwise the caller's runtime.
     pub fn runtime(self) -> Handle {
-        self.is_left().then(shared_runtime).flatten().unwrap_or_else(Handle::current)
+        self.needs_shared_runtime().then(shared_runtime).flatten().unwrap_or_else(Handle::current)
     }
 
     /// Runs `work` in the caller's task, with its sockets in [that runtime](Self::runtime).
     pub async fn open<T>(self, work: impl Future<Output = T> + Send) -> T {
-        let (runtime, mut work) = (self.is_left().then(shared_runtime).flatten(), pin!(work));
+        let (runtime, mut work) = (self.needs_shared_runtime().then(shared_runtime).flatten(), pin!(work));
         poll_fn(|context| {
             let _entered = runtime
                 .as_ref()

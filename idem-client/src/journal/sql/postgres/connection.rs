@@ -25,7 +25,7 @@ use super::Value;
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Writes WAL, so that the commit waits until the standby has all that was visible before it.
-const VOUCH: &str = "SELECT pg_logical_emit_message(true, 'idem', '')";
+const WRITE_WAL: &str = "SELECT pg_logical_emit_message(true, 'idem', '')";
 
 /// Undoes a session's weaker setting (NULL means the configured value), and waits at least for the disk.
 const DURABLE: &str = "
@@ -64,6 +64,7 @@ pub(super) struct Connections {
 /// The number of rows that were written, and the rows that were read.
 type Rows = (u64, Vec<PgRow>);
 
+/// How far a call has come, which decides whether it may be repeated and what its failure means.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Connect,
@@ -182,7 +183,7 @@ impl Call<'_> {
         let sent = Instant::now();
         if needs_standby {
             // One message, so that a pooler gives both commits to the same server.
-            let twice = format!("{VOUCH}; COMMIT; BEGIN; {DURABLE}; {VOUCH}; COMMIT");
+            let twice = format!("{WRITE_WAL}; COMMIT; BEGIN; {DURABLE}; {WRITE_WAL}; COMMIT");
             connection.execute(AssertSqlSafe(twice)).await?;
         } else {
             connection.execute("COMMIT").await?;
