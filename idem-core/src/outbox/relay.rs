@@ -28,6 +28,9 @@ use crate::worker::{deadline::Deadline, job_names::JobNames};
 use health::Health;
 use skipped::SkippedJobs;
 
+/// The maximum number of batches in one pass, so that the caller of a pass always gets a report.
+const MAX_BATCHES: usize = 1000;
+
 /// Publishes the messages of an outbox, each at least once and always with the same id.
 ///
 /// A relay claims a batch for the length of a lease. It publishes the batch without a connection, a lock or a

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    Relay, RelayReport,
+    MAX_BATCHES, Relay, RelayReport,
     batch::{self, Batch, IsStopping},
     event,
     scheduler::Scheduler,
@@ -21,8 +21,6 @@ use crate::{
 /// A pass ends after this many batches in a row have only failed, because there may be any number of failing
 /// topics.
 const MAX_FAILED_BATCHES: u32 = 10;
-/// The maximum number of batches in one pass, so that the caller of a pass always gets a report.
-pub(super) const MAX_BATCHES: usize = 1000;
 /// How long the relay tries the new messages of paused topics before the other topics have priority again.
 const FIRST_TRIES_PERIOD: Duration = Duration::from_millis(500);
 /// The interval between two measurements of the outbox.

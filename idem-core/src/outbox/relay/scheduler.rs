@@ -12,11 +12,10 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::{
-    Relay, RelayReport,
+    MAX_BATCHES, Relay, RelayReport,
     batch::split_by_order_key,
     event,
     outcomes::Outcomes,
-    pass::MAX_BATCHES,
     wakeups::{Wakeups, next_search},
 };
 use crate::{
