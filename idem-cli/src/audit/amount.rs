@@ -1,4 +1,6 @@
 //! Reads amounts exactly, as providers, spreadsheets and databases spell them. It guesses no decimal mark.
+//!
+//! Its tests are in `tests/verification/amounts`.
 
 use rust_decimal::Decimal;
 

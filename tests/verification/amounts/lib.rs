@@ -1,6 +1,8 @@
-//! How the audit reads amounts. These are no unit tests, since the packed crate cannot name the fuzzer's helper.
+//! How the audit reads amounts.
 
-#[path = "../src/audit/amount.rs"]
+#![cfg(test)]
+
+#[path = "../../../idem-cli/src/audit/amount.rs"]
 #[expect(dead_code, reason = "only the parsers are tested here")]
 mod amount;
 
