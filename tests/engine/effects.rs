@@ -156,8 +156,7 @@ async fn an_effect_in_doubt_is_not_called_again_by_the_same_run() {
         }
         Ok(op.complete(answer(202, "perhaps sent")).await?)
     });
-    // The engine accepts an explicit end.
-    assert!(executed(&ran.await, "perhaps sent"));
+    assert_eq!(work_error(&ran.await), Some(ErrorKind::EffectUnknown), "no status ends it");
     assert_eq!(gateway.calls().len(), 1);
 }
 

@@ -69,8 +69,8 @@ async fn no_refusal_hides_a_charge<S: TestStore>() {
     let (engine, policy) = (Engine::new(store.clone()), Policy::default());
     for (way, cause) in [
         (Refusal::InDroppedTransaction, Some("After a decline, refuse before `begin`")),
-        (Refusal::ByCompletingOverOpenCall, Some("void the call first")),
-        (Refusal::ByTransactionOverOpenCall, Some("void the call first")),
+        (Refusal::ByCompletingOverOpenCall, Some("the operation cannot end")),
+        (Refusal::ByTransactionOverOpenCall, Some("the operation cannot end")),
         (Refusal::OfDecline, None),
         (Refusal::OfDeclineWithRows, None),
         (Refusal::AfterRollbackAndRefund, None),

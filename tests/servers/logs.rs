@@ -67,7 +67,6 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
         "a call of the store failed",
         "rolled back after an effect or a step, which stays done",
         "after=\"charge\"",
-        "ends the operation although a call may have happened",
         "for a route, use `Idempotency::for_account` and `Service::route`",
         "a stuck operation could not be settled",
         r#"route="POST /shows/{show}" worker_routes=["POST /shows/{id}"]"#,
@@ -146,7 +145,7 @@ async fn decide_everything() -> Result<(), BoxError> {
         drop(op.effect("charge", Effect::at_most_once(), lost).await);
         op.complete(StoredResponse::new(202, "pending")?).await
     };
-    assert!(engine.run(id("key-secret-8")?, same(), &policy, accepts).await.is_ok());
+    assert!(engine.run(id("key-secret-8")?, same(), &policy, accepts).await.is_err());
 
     let crash = async |mut op: Operation| -> Result<StoredResponse, BoxError> {
         op.at_most_once().await?;

@@ -21,6 +21,9 @@ const OTHER_INPUT: &str = "an earlier run began this effect with another input, 
 const SKIPPED: &str = "a recorded effect or step was skipped; if the handler decides on live data, keep the \
     decision with `Operation::record`; a loop needs a fixed order, which a `HashSet` or `HashMap` lacks even if \
     it is recorded; if the effect was renamed or removed, put it back; void a call with `Operation::void`";
+const OPEN: &str = "the call may have happened, so nothing else is paid and the operation cannot end; return this \
+    error, give each payee a job, and void a call before a fallback; only a call that moves no money may return an \
+    unknown outcome as a value";
 const PASSED_OVER: &str = "an earlier run went on after this had failed, or this run has skipped that one, so \
     nothing was called; for items that do not depend on each other, use `Operation::effects`";
 
@@ -147,6 +150,15 @@ impl Journal {
     pub(crate) fn check_used(&self) -> Result<(), Error> {
         self.first_unused()
             .map_or(Ok(()), |unused| Err(Error::new(ErrorKind::Invalid, SKIPPED).in_effect(&unused.name)))
+    }
+
+    /// # Errors
+    /// `EffectUnknown` while a void has no result, or a call is open that is not in this batch.
+    pub(crate) fn check_none_open(&self, is_in_batch: impl Fn(&str) -> bool) -> Result<(), Error> {
+        let open = self.effects.iter().filter(|entry| entry.open.is_some() && !entry.is_uncalled());
+        let open = open.map(|entry| &entry.name).filter(|name| *name != HANDLER && !is_in_batch(name));
+        let first = open.chain(&self.pending_voids).next();
+        first.map_or(Ok(()), |name| Err(Error::new(ErrorKind::EffectUnknown, OPEN).in_effect(name)))
     }
 
     fn first_unused(&self) -> Option<&Entry> {

@@ -52,15 +52,6 @@ impl Journal {
     pub(crate) fn is_pending_void(&self, name: &str) -> bool {
         self.pending_voids.iter().any(|void| void == name)
     }
-
-    /// # Errors
-    /// `EffectUnknown` while a void has no result, since the call that it undoes may stand.
-    pub(crate) fn check_voided(&self) -> Result<(), Error> {
-        let message = "the void has not succeeded yet, so the call before it may stand";
-        self.pending_voids
-            .first()
-            .map_or(Ok(()), |void| Err(Error::new(ErrorKind::EffectUnknown, message).in_effect(void)))
-    }
 }
 
 /// Returns the names of the voids that have no result.

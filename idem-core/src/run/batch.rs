@@ -145,8 +145,11 @@ impl Run {
             });
         }
         // Errors are returned only after the loop, so that one run reopens all findings that do not decode.
-        let results = results.into_iter().collect::<Result<_, _>>()?;
+        let results: Vec<_> = results.into_iter().collect::<Result<_, _>>()?;
         progress.journal.check_not_passed_over(labels, effect.needs_start_record())?;
+        if effect.needs_start_record() && results.iter().flatten().count() + open.len() < labels.len() {
+            progress.journal.check_none_open(|name| names.contains(name))?;
+        }
         if !new.is_empty() {
             progress.journal.admit(&new, self.limits())?;
         }

@@ -74,6 +74,8 @@ dimension! {
         KeyedCallNotDone,
         KeyedCallUnknown,
         KeyedCallSucceeds,
+        KeyedCallUnknownThenCompletes,
+        KeyedCallUnknownThenFallsBack,
         RepeatableCallNotDone,
         RepeatableCallUnknown,
         /// The store refuses every checkpoint.
