@@ -120,9 +120,6 @@ impl<I, O, D> JobName<I, O, D> {
     ///
     /// By default one job may take all [slots](crate::outbox::Relay::concurrency). Other processes and the
     /// worker do not count.
-    ///
-    /// **Give the job's calls a timeout.** A call that never returns counts until its process ends, even after
-    /// `Policy::max_execution`. With a limit of 2, two such calls keep the relay from starting this job again.
     #[must_use]
     pub const fn concurrency(self, runs: usize) -> Self {
         Self { concurrency: Some(runs), ..self }

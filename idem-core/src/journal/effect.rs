@@ -54,7 +54,7 @@ impl Effect {
     ///
     /// * For a whole lease after the process resumes, the store is down or takes half a lease for each reply.
     /// * The process freezes for a lease during that renewal.
-    /// * The process freezes a second time after the call has reached `max_execution`.
+    /// * The process resumes after the run's `max_execution`, and the call takes more than half a lease from then on.
     ///
     /// A call that blocks its thread for half a lease counts as frozen, so use `spawn_blocking` for such work.
     /// A held-back call keeps its locks. On SQLite, write in a step and not inside the call, since the renewal

@@ -121,8 +121,8 @@ const MAX_BATCHES: usize = 1000;
 /// ## Limits of queued jobs
 ///
 /// * Set [`within`](Self::within) above the time that your jobs take, or each slow run uses up tries. Above
-///   30 s, raise [`lease`](Self::lease) too. After `Policy::max_execution`, a run loses its lease but is not
-///   stopped. The next try can then start while that run continues, and repeats its open call.
+///   30 s, raise [`lease`](Self::lease) too. After `Policy::max_execution`, a run loses its lease, and its
+///   open call is dropped.
 /// * Only an open operation can be stopped. To end a job that has done nothing yet, call `Job::cancel` or
 ///   `idem jobs cancel`.
 /// * **A message runs again if it is tried after its key's retention.** So keep the retention far above the

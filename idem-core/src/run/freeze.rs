@@ -5,8 +5,7 @@
 //! clock only prompts that question.
 
 use std::{
-    future::{pending, poll_fn},
-    mem,
+    future::poll_fn,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -48,13 +47,10 @@ impl Moment {
 /// after each third.
 struct Guard<'a> {
     run: &'a Arc<Run>,
-    began: Moment,
     last_poll: Moment,
     /// Causes polls while the call waits, so that a slow provider does not look like a freeze.
     tick: Pin<Box<Sleep>>,
     state: State,
-    /// The one renewal after `max_execution` is used up. A call that hangs must not hold its key forever.
-    is_overdue: bool,
 }
 
 enum State {
@@ -72,7 +68,7 @@ impl Guard<'_> {
         loop {
             if let State::Held(renewal) = &mut self.state {
                 self.last_poll = ready!(renewal.as_mut().poll(context))?;
-                let renewing = Arc::clone(self.run).keep_renewing(self.began, self.last_poll);
+                let renewing = Arc::clone(self.run).keep_renewing(self.last_poll);
                 self.state = State::Renewing(Box::pin(renewing));
             }
             if let State::Renewing(renewing) = &mut self.state
@@ -89,11 +85,6 @@ impl Guard<'_> {
                     self.tick.set(sleep_until(Instant::now() + span / 6));
                 }
                 return Poll::Ready(Ok(()));
-            }
-            if mem::replace(&mut self.is_overdue, self.began.elapsed() >= self.run.policy.max_execution) {
-                let message = "the call has exceeded `max_execution`, and its process has frozen again, or the \
-                    call has blocked its thread";
-                return Poll::Ready(Err(Error::new(ErrorKind::ClaimLost, message)));
             }
             event::call_held_back(&self.run.claim, stood_still);
             let within = span.max(self.run.policy.settle_within);
@@ -116,8 +107,7 @@ impl Run {
         let began =
             Moment { monotonic, wall: asked.wall + monotonic.saturating_duration_since(asked.monotonic) };
         let tick = Box::pin(sleep_until(monotonic + self.policy.lease_span() / 6));
-        let mut guard =
-            Guard { run: self, began, last_poll: began, tick, state: State::NeverFrozen, is_overdue: false };
+        let mut guard = Guard { run: self, last_poll: began, tick, state: State::NeverFrozen };
         poll_fn(|context| {
             ready!(guard.poll(context)).map_err(|cause| {
                 let message = "the process stood still and its lease was not renewed, so the call is dropped";
@@ -128,17 +118,14 @@ impl Run {
         .await
     }
 
-    /// Renews the lease of a call after a freeze until its `max_execution`, since the heartbeat may have given up.
+    /// Renews the lease of a call after a freeze, since the heartbeat may have given up.
     /// Returns only if the store refuses. A silent store does not stop the call, as for any slow call.
-    async fn keep_renewing(self: Arc<Self>, began: Moment, renewed: Moment) -> Error {
+    async fn keep_renewing(self: Arc<Self>, renewed: Moment) -> Error {
         let span = self.policy.lease_span();
         let within = self.policy.settle_within.min(span / 3);
         let mut next = renewed.monotonic + span / 3;
         loop {
             sleep_until(next).await;
-            if began.elapsed() >= self.policy.max_execution {
-                return pending().await;
-            }
             next = match shield(Arc::clone(&self).renew_after_freeze(within)).await {
                 Ok(sent) => sent.monotonic + span / 3,
                 Err(error) if error.kind() == ErrorKind::ClaimLost => return error,

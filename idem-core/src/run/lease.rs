@@ -131,6 +131,13 @@ impl Run {
         pending().await
     }
 
+    /// Waits until a call has to be dropped. The last renewal leaves two thirds of a lease, so the calls in flight
+    /// may still end. There are two timers, so that a process that was frozen gets that time too.
+    pub(super) async fn overdue(&self) {
+        sleep_until(self.started + self.policy.max_execution).await;
+        sleep_until(Instant::now() + self.policy.lease_span() / 2).await;
+    }
+
     /// Renews the lease. The caller holds the lock on the record. Returns whether the store confirmed it in
     /// time.
     pub(crate) async fn renew(&self, deadline: Instant) -> bool {

@@ -1,6 +1,14 @@
 //! With fewer slots than busy names, the names take turns.
 
-use idem::outbox::Relay;
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::SeqCst},
+    },
+};
+
+use idem::{Effect, JobName, Policy, outbox::Relay};
 use tokio::time::sleep;
 
 use crate::fixture::{Fixture, MILLISECOND, SECOND};
@@ -65,4 +73,19 @@ async fn searches_for_an_idle_name_that_outlast_the_poll_do_not_hold_up_a_backlo
     let _worker = fixture.spawn(relay.job(&busy).job(&fixture.job("idle", SECOND)).every(10 * MILLISECOND));
     sleep(10 * SECOND).await;
     assert_eq!(fixture.started().len(), 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_without_a_timeout_does_not_stop_the_jobs_behind_it_for_good() {
+    const ONE_AT_A_TIME: JobName<u32> = JobName::new("payout").concurrency(1);
+    let (fixture, paid) = (Fixture::new(), Arc::new(AtomicU32::new(0)));
+    let job = ONE_AT_A_TIME.job(&fixture.engine, Arc::clone(&paid), async |mut op, paid, number| {
+        let call = async |_| if number == 0 { pending().await } else { Ok(paid.fetch_add(1, SeqCst)) };
+        op.effect("pay", Effect::at_most_once(), call).await?;
+        Ok(())
+    });
+    fixture.queue(&job, 3);
+    let _worker = fixture.spawn(fixture.relay().job(&job));
+    sleep(Policy::MAX_EXECUTION + 5 * 60 * SECOND).await;
+    assert_eq!(paid.load(SeqCst), 2);
 }
