@@ -82,7 +82,7 @@ async fn write_end<E: 'static>(
     if is_withdrawn {
         progress.journal.not_called(HANDLER);
     }
-    note_misuse(run, progress, &before, result);
+    note_misuse(run, &before, result);
     let response = returned.ending().filter(|_| matches!(result, WorkResult::Success | WorkResult::Refusal));
     let final_response = response.and_then(|ending| final_response_of(run, progress, ending));
     // If this write fails, the start records may still be committed, and the verdict assumes that they are.

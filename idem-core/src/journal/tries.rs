@@ -97,6 +97,8 @@ impl Journal {
             WorkerLimit::Age => {
                 "the request is older than `Worker::max_age`, so it begins no first call".to_owned()
             }
+            WorkerLimit::Refused => REFUSED.to_owned(),
+            WorkerLimit::RefusedAfterCall => REFUSED_AFTER_CALL.to_owned(),
         };
         let earlier = self.error.as_ref().filter(|error| !error.starts_with(LEFT));
         let last_error = earlier.map(|it| format!("; last error: {it}")).unwrap_or_default();
@@ -121,6 +123,11 @@ impl Journal {
 }
 
 const LEFT: &str = "the worker has given up, because ";
+const REFUSED: &str = "the work has refused the request after a step or an effect, and its transaction is rolled \
+    back; refuse with `tx.complete`, and release any reservation there; `idem retry` would carry the request out \
+    if the refusal has gone, so end it with `idem answer`";
+const REFUSED_AFTER_CALL: &str =
+    "the work still refuses the request after `Worker::max_age`, although money may have moved";
 
 #[cfg(test)]
 #[cfg(not(idem_schedules))]

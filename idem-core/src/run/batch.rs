@@ -111,7 +111,7 @@ impl Run {
         effect: Effect,
     ) -> Result<(Vec<Option<T>>, HashSet<&'a str>), Error> {
         let (mut progress, mut open) = (self.lock_running().await?, HashSet::new());
-        progress.note_request();
+        progress.requested.note_effects(labels, effect);
         let (mut results, mut new, mut names) = (Vec::new(), Vec::new(), HashSet::new());
         let is_start_record_lost = |label: &&Label<'a>| {
             self.may_lack_start_record(effect)
@@ -132,7 +132,6 @@ impl Run {
                 new.push(label);
                 EntryState::Nothing
             };
-            progress.note_live_call(label.name, effect, &state);
             results.push(match state {
                 EntryState::Result(json) => {
                     replay(&mut progress, label.name, &json).map(Some).map_err(failed)

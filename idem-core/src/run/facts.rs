@@ -33,18 +33,20 @@ impl Run {
 
     /// Returns the facts of the claim, and what the run has done since.
     pub(crate) fn facts(&self, progress: &Progress) -> Facts {
+        let has_dropped_transaction = progress.dropped_transaction || self.expects_transaction.load(Relaxed);
         Facts {
             reached: progress.journal.reached(),
             stage: progress.stage,
             is_stopped: progress.journal.tries.is_stopped(),
             not_done_findings: progress.journal.tries.not_done_findings,
-            has_live_call: !progress.live_calls.is_empty(),
+            has_live_call: progress.requested.has_live_call(&progress.journal),
             was_denied_call: progress.was_denied_call,
-            has_requested_effect: progress.has_requested_effect,
+            has_requested_effect: progress.requested.is_any,
             has_repeatable_call: progress.repeatable_calls > 0,
             has_advanced: progress.journal.has_advanced(),
-            has_dropped_transaction: progress.dropped_transaction || self.expects_transaction.load(Relaxed),
-            has_unbooked_call: progress.has_unbooked_call(),
+            has_dropped_transaction,
+            lacks_booking: progress.requested.lacks_booking(&progress.journal, has_dropped_transaction),
+            has_unreached_entry: progress.journal.check_used().is_err(),
             objection: progress.check_end().err().map(|_| Objection::Invalid).or(progress.objection),
             frees_unused_key: self.kind() == RunKind::Job,
             ..self.facts_of_claim()

@@ -185,9 +185,10 @@ pub(crate) struct Facts {
     pub(crate) has_advanced: bool,
     /// The work has dropped the transaction that was to end the operation.
     pub(crate) has_dropped_transaction: bool,
-    /// The last thing that the work has asked for is a step that has not committed, and a keyed or at-most-once
-    /// effect before it has a result.
-    pub(crate) has_unbooked_call: bool,
+    /// The work has lost rows that were to follow a step, or a keyed or at-most-once effect with a result.
+    pub(crate) lacks_booking: bool,
+    /// An earlier run has recorded an effect or a step that the work has not asked for.
+    pub(crate) has_unreached_entry: bool,
     /// The work has moved its `Operation` into a task that outlives it.
     pub(crate) is_detached: bool,
     /// An objection that arose during the run. A call that was definitely not done raises no objection.

@@ -1,6 +1,6 @@
 //! The limits at which a worker or a relay leaves an operation to a person.
 
-use super::facts::{Caller, Facts, is_takeover};
+use super::facts::{Caller, Facts, Reached, WorkResult, is_takeover};
 
 pub(crate) const MAX_CRASHED_RUNS: u32 = 3;
 /// From this number of findings "did not happen" on, the operation counts as blocked between its calls.
@@ -14,6 +14,10 @@ pub(crate) enum WorkerLimit {
     Crashes,
     NotDoneFindings,
     Age,
+    /// The work has refused the request, and no call has moved money.
+    Refused,
+    /// The work has refused an old request after a call.
+    RefusedAfterCall,
 }
 
 /// Returns why a worker or a relay must leave the operation to a person, or `None` if it may run the work.
@@ -28,6 +32,22 @@ pub(crate) fn worker_limit(facts: &Facts) -> Option<WorkerLimit> {
             Some(WorkerLimit::NotDoneFindings)
         }
         Caller::Worker => (facts.is_old && !facts.reached.must_finish()).then_some(WorkerLimit::Age),
+    }
+}
+
+/// Returns why no worker may repeat a run that ends without a response, or `None` if one may.
+///
+/// A refusal without its rows is not stored. If a worker repeated it until it went away, it would carry out a request
+/// that nobody wants any more. After a call it still does so for a while, since the call has to be booked.
+pub(crate) fn limit_after_run(facts: &Facts, result: WorkResult) -> Option<WorkerLimit> {
+    let is_refused = result == WorkResult::Refusal && (facts.lacks_booking || facts.has_dropped_transaction);
+    // An open or unreached entry may be a charge.
+    let is_all_known = facts.reached == Reached::Result && !facts.has_unreached_entry;
+    match facts {
+        _ if facts.was_denied_call => Some(WorkerLimit::Age),
+        _ if !is_refused || !is_all_known => None,
+        _ if !facts.has_live_call => Some(WorkerLimit::Refused),
+        _ => facts.is_old.then_some(WorkerLimit::RefusedAfterCall),
     }
 }
 

@@ -85,6 +85,8 @@ dimension! {
         StartsAtMostOnceWithoutCheckpoints,
         StepRollsBack,
         DropsTransaction,
+        RepeatableCallThenDropsTransaction,
+        StepThenDropsTransaction,
         Blocks,
         LeavesOperationToTask,
         LeavesCallToTask,

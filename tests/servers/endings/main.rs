@@ -7,4 +7,5 @@
 )]
 
 mod open_calls;
+mod refusals;
 mod shop;

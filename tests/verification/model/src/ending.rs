@@ -81,11 +81,8 @@ impl Model {
     /// The same for a handler that has lost its transaction, and refuses.
     pub(crate) fn end_without_rows(&self, number: Number, attempt: &Attempt) -> At {
         let has_dropped_transaction = !self.breaks(Rule::RefusalNeedsRows);
-        let mut facts = Facts { has_dropped_transaction, ..self.facts(number, attempt) };
-        // The broken rule for a release hides a result, but not from a refusal.
-        if facts.reached == Reached::Values && self.has_result(attempt.journal) {
-            facts.reached = Reached::Result;
-        }
+        let lacks_booking = has_dropped_transaction && self.has_result(attempt.journal);
+        let facts = Facts { has_dropped_transaction, lacks_booking, ..self.facts(number, attempt) };
         last_write(decide(&facts, WorkResult::Refusal).end.expect("the run has not ended"))
     }
 

@@ -1,0 +1,53 @@
+//! The effects and steps that the work of a run has asked for.
+//!
+//! The journal does not say whether a result is that of a charge, a step or a quote. Only the work shows that.
+
+use std::collections::HashSet;
+
+use crate::{
+    Effect,
+    journal::{Journal, Label},
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Requested {
+    /// The work has asked for an effect or a step, even one that was recorded or not done.
+    pub(super) is_any: bool,
+    /// The keyed and at-most-once effects.
+    calls: HashSet<String>,
+    steps: Vec<String>,
+    is_last_a_step: bool,
+}
+
+impl Requested {
+    pub(super) fn note_effects(&mut self, labels: &[Label<'_>], effect: Effect) {
+        (self.is_any, self.is_last_a_step) = (true, false);
+        if effect.needs_start_record() {
+            self.calls.extend(labels.iter().map(|label| label.name.to_owned()));
+        }
+    }
+
+    pub(super) fn note_step(&mut self, name: &str) {
+        (self.is_any, self.is_last_a_step) = (true, true);
+        self.steps.push(name.to_owned());
+    }
+
+    /// Returns whether money may have moved: a keyed or at-most-once effect is open or has a result, and is not
+    /// voided.
+    pub(super) fn has_live_call(&self, journal: &Journal) -> bool {
+        self.calls.iter().any(|name| stands(journal, name))
+    }
+
+    /// Returns whether rows are missing that were to follow a step, or a call that may have moved money. A step
+    /// may fail in order to refuse, so its own rows count only after a call.
+    pub(super) fn lacks_booking(&self, journal: &Journal, has_dropped_transaction: bool) -> bool {
+        let has_step = self.steps.iter().any(|name| stands(journal, name));
+        let has_failed_step = self.is_last_a_step && self.steps.last().is_some_and(|it| !stands(journal, it));
+        (has_dropped_transaction && has_step)
+            || ((has_dropped_transaction || has_failed_step) && self.has_live_call(journal))
+    }
+}
+
+fn stands(journal: &Journal, name: &str) -> bool {
+    journal.entry(name).is_some_and(|entry| !entry.is_blank() && !entry.void)
+}
