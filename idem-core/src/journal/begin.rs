@@ -18,8 +18,8 @@ const USED: &str = "the name is already used; in a loop, name each effect by its
     `pay {payee}`, and not by its position";
 const OTHER_INPUT: &str = "an earlier run began this effect with another input, so nothing was called; name \
     effects by their item, and keep what can change between two runs with `Operation::record`";
-const SKIPPED: &str = "a recorded effect or step was skipped; if the handler decides on live data, keep the \
-    decision with `Operation::record`; a loop needs a fixed order, which a `HashSet` or `HashMap` lacks even if \
+const SKIPPED: &str = "a recorded effect or step was skipped; if the handler decides on live data, decide \
+    in a step or with `Operation::record`; a loop needs a fixed order, which a `HashSet` or `HashMap` lacks even if \
     it is recorded; if the effect was renamed or removed, put it back; void a call with `Operation::void`";
 const OPEN: &str = "the call may have happened, so nothing else is paid and the operation cannot end; return this \
     error, give each payee a job, and void a call before a fallback; only a call that moves no money may return an \

@@ -7,5 +7,6 @@
 )]
 
 mod open_calls;
+mod refunds;
 mod refusals;
 mod shop;

@@ -124,8 +124,7 @@ async fn a_price_that_each_run_reads_again() {
 
 #[tokio::test]
 async fn a_branch_on_what_the_webhook_of_the_provider_changes() {
-    let story =
-        r#"killed after the call bank("5 EUR"); no retry can finish the operation: …cannot be refused"#;
+    let story = r#"killed after the call bank("5 EUR"); no retry can finish the operation: …was skipped"#;
     exhibit(memory, story, async |trial, is_wrong| {
         let state = (trial.provider("bank"), Arc::new(AtomicBool::new(false)));
         let app = app(trial, &state, move |mut op, (bank, is_paid)| async move {

@@ -1,7 +1,7 @@
 //! Handlers that take a provider with a quirk for one that answers at once and for good.
 
 use idem::{
-    Fault, Idempotency, Operation, Scope,
+    Effect, Fault, Idempotency, Operation, Scope,
     engine::EffectName,
     error::ErrorKind,
     testing::{Harness as _, MemoryHarness, Provider, ProviderError, Quirk, Trial},
@@ -84,7 +84,9 @@ async fn a_void_that_is_an_ordinary_effect_is_followed_by_the_call() {
             });
             match charged.await {
                 Err(error) if error.kind() != ErrorKind::EffectUnknown => return Err(error.into()),
-                Err(_) if is_wrong => op.effect("void", A_DAY, async |_| Ok(bank.void(used).await?)).await?,
+                Err(_) if is_wrong => {
+                    op.effect("void", Effect::repeatable(), async |_| Ok(bank.void(used).await?)).await?;
+                }
                 _ => op.void("charge", async |key| Ok(bank.void(key).await?)).await?,
             }
             end(op, 402).await

@@ -10,7 +10,11 @@ use axum::{
     routing::post,
 };
 use http::StatusCode;
-use idem::{Operation, PostgresStore, Problem, StoredResponse, outbox::Message};
+use idem::{
+    Operation, PostgresStore, Problem, StoredResponse,
+    outbox::Message,
+    testing::{Harness as _, SqliteHarness},
+};
 use sqlx::PgTransaction;
 use tokio::sync::Mutex;
 
@@ -166,6 +170,29 @@ async fn a_refusal_after_the_charge_without_a_refund() {
         });
         assert_eq!(trial.send(&app, &request("{}")).await.status(), 422);
         assert_eq!(bank.ledger(), ["5 EUR", "-5 EUR"], "refused, and not refunded");
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_refund_that_is_decided_in_the_final_transaction() {
+    let story = "…no retry can finish the operation: `refund`…decide in a step";
+    // It passes as long as the seat stays taken.
+    exhibit(SqliteHarness::start, story, async |trial, comes_free| {
+        let state = (trial.harness().sqlite(), trial.provider("bank"), trial.changing(true, !comes_free));
+        let app = app(trial, &state, async |mut op, (store, bank, is_taken)| {
+            pay(&mut op, "charge", &bank, "charge").await?;
+            let tx = store.begin(op).await?;
+            if !is_taken() {
+                return Ok(tx.complete(StoredResponse::new(201, "booked")?).await?.into());
+            }
+            let mut op = tx.rollback().await;
+            pay(&mut op, "refund", &bank, "refund").await?;
+            end(op, 409).await
+        });
+        let has_seat = trial.send(&app, &request("{}")).await.status() == 201;
+        assert_eq!(state.1.ledger().join(", "), if has_seat { "charge" } else { "charge, refund" });
         Ok(())
     })
     .await;

@@ -1,11 +1,6 @@
 //! The pages whose handlers run on any store.
 
-use std::{
-    cell::Cell,
-    future::{Ready, ready},
-    io,
-    time::Duration,
-};
+use std::{cell::Cell, time::Duration};
 
 use axum::{Extension, Json, Router, routing::post};
 use idem::{
@@ -21,7 +16,12 @@ use crate::rig::{app, idem, memory, request};
 mod handlers {
     use std::collections::BTreeMap;
 
-    use idem::{error::ErrorKind, testing::Quirk};
+    use axum::extract::State;
+    use idem::{
+        SqliteStore,
+        error::ErrorKind,
+        testing::{Quirk, SqliteHarness},
+    };
 
     use super::*;
 
@@ -49,12 +49,7 @@ mod handlers {
     }
 
     thread_local! {
-        static IS_SOLD_OUT: Cell<bool> = const { Cell::new(false) };
         static IS_LATE: Cell<bool> = const { Cell::new(false) };
-    }
-
-    fn is_sold_out() -> Ready<io::Result<bool>> {
-        ready(Ok(IS_SOLD_OUT.get()))
     }
 
     async fn cancel_payment(key: &str) -> Result<Option<String>, ProviderError> {
@@ -96,16 +91,27 @@ mod handlers {
         }
     }
 
+    async fn set_seat(store: &SqliteStore, is_sold: bool) -> Result<(), sqlx::Error> {
+        let sql = "UPDATE seats SET charge = $1 WHERE charge IS NULL OR charge = 'other'";
+        sqlx::query(sql).bind(is_sold.then_some("other")).execute(store.pool()).await.map(drop)
+    }
+
     #[tokio::test]
     async fn a_seat_may_be_sold_or_come_free_before_the_retry() {
-        for at_first in [true, false] {
-            crash_test(memory().await, async |trial| {
-                let (bank, app) = (install(trial.provider("bank")), app(trial, &(), |op, ()| buy_a_seat(op)));
-                IS_SOLD_OUT.set(at_first);
+        for (at_first, later) in [(true, true), (true, false), (false, true)] {
+            crash_test(SqliteHarness::start().await, async |trial| {
+                let (store, bank) = (trial.harness().sqlite(), install(trial.provider("bank")));
+                sqlx::query("CREATE TABLE seats AS SELECT 7 AS id, NULL AS charge")
+                    .execute(store.pool())
+                    .await?;
+                let app = app(trial, &State(store.clone()), buy_a_seat);
+                set_seat(&store, at_first).await?;
                 trial.send_once(&app, &request("{}")).await;
-                IS_SOLD_OUT.set(!at_first);
+                set_seat(&store, later).await?;
                 let has_seat = trial.send(&app, &request("{}")).await.status() == 201;
                 assert_eq!(bank.ledger().join(", "), if has_seat { "charge" } else { "charge, refund" });
+                let own = sqlx::query("SELECT 1 FROM seats WHERE charge = 'bank_1'");
+                assert_eq!(own.fetch_optional(store.pool()).await?.is_some(), has_seat);
                 Ok(())
             })
             .await;
