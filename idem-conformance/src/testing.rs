@@ -114,7 +114,11 @@ pub async fn crash_test<H: Harness>(
     let mut skipped = (harness.has_tables() && harness.tables().is_none()).then_some(WITHOUT_TABLES);
     // Without a retry, the worker comes first in every trial.
     let has_two_orders = usual.has_worker && !usual.has_client_left;
-    for plan in Plan::all(&usual.points, usual.booked().count(), has_two_orders) {
+    let mut plans = Plan::all(&usual.points, usual.booked().count(), has_two_orders);
+    if usual.has_worker {
+        plans.extend(usual.give_ups.iter().copied().map(Plan::give_up));
+    }
+    for plan in plans {
         let seen;
         (harness, seen) = play(harness, Stage::new(Some(plan), usual.clone()), &mut test).await;
         faults += usize::from(seen.fault.is_some());

@@ -24,6 +24,8 @@ pub enum Outcome {
         id: String,
     },
     Declined,
+    /// The provider has turned the call away until the worker gave up. Nothing was charged.
+    GivenUp,
 }
 
 #[derive(Deserialize)]

@@ -1,5 +1,7 @@
 //! Which fault is tried at which point.
 
+use std::time::Duration;
+
 /// Something that a request does, and that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Point {
@@ -43,6 +45,8 @@ pub(super) struct Plan {
     pub(super) fault: Fault,
     /// Whether the worker comes before the retry.
     pub(super) is_abandoned: bool,
+    /// The time that passes after the request, before anybody comes back.
+    pub(super) away: Option<Duration>,
 }
 
 impl Plan {
@@ -51,7 +55,7 @@ impl Plan {
         for (index, &point) in points.iter().enumerate() {
             let skip = points.iter().take(index).filter(|earlier| **earlier == point).count();
             let mut add = |fault, side| {
-                let plan = Self { point, skip, side, fault, is_abandoned: false };
+                let plan = Self { point, skip, side, fault, is_abandoned: false, away: None };
                 plans.push(plan);
                 if has_worker && matches!(fault, Fault::Kill | Fault::Error) {
                     plans.push(Self { is_abandoned: true, ..plan });
@@ -75,8 +79,21 @@ impl Plan {
             }
         }
         let (point, side, fault) = (Point::Statement, Side::Before, Fault::Error);
-        plans.extend((0..tables).map(|skip| Self { point, skip, side, fault, is_abandoned: false }));
+        plans.extend((0..tables).map(|skip| Self {
+            point,
+            skip,
+            side,
+            fault,
+            is_abandoned: false,
+            away: None,
+        }));
         plans
+    }
+
+    /// The provider refuses a call, and the client stays away until the worker may give up.
+    pub(super) fn give_up((skip, age): (usize, Duration)) -> Self {
+        let (point, side, fault) = (Point::Call, Side::Before, Fault::Error);
+        Self { point, skip, side, fault, is_abandoned: true, away: Some(age) }
     }
 
     /// Says what happened at the point with this name.
@@ -84,6 +101,9 @@ impl Plan {
         match (self.fault, self.side) {
             (Fault::Kill, Side::Before) => format!("killed before {name}"),
             (Fault::Kill, Side::After) => format!("killed after {name}"),
+            (Fault::Error, Side::Before) if self.away.is_some() => {
+                format!("{name} was refused, and the client stayed away for its `give_up_after`")
+            }
             (Fault::Error, Side::Before) => format!("{name} was refused"),
             (Fault::Error, Side::After) => format!("the reply to {name} was lost"),
             (Fault::HangUp, _) => format!("the client hung up after {name}"),

@@ -24,6 +24,8 @@ pub(super) struct Stage(watch::Sender<State>);
 pub(super) struct Seen {
     /// The points of the first request.
     pub(super) points: Vec<Point>,
+    /// The calls of that request that the worker may give up: how many calls come first, and from which age on.
+    pub(super) give_ups: Vec<(usize, Duration)>,
     pub(super) ledger: Vec<Entry>,
     /// The fault in words, once it has happened.
     pub(super) fault: Option<String>,
@@ -164,6 +166,8 @@ pub(super) struct State {
     pub(super) run_jobs: HashSet<KeyId>,
     /// The names of the jobs that another program runs.
     pub(super) jobs_elsewhere: HashSet<String>,
+    /// The `give_up_after` of the effect whose closure has just begun, until its call comes.
+    pub(super) gives_up_after: Option<Duration>,
     /// The effects that were open before the worker's pass, until the next run shows what became of them.
     pub(super) asked: HashMap<KeyId, Vec<String>>,
     /// An effect of which a reconciliation has said that it did not happen.
@@ -250,6 +254,9 @@ impl Stage {
             state.turn.filter(|turn| *turn == Turn::Request && state.seen.fault.is_none())?;
             let skip = state.seen.points.iter().filter(|earlier| **earlier == point).count();
             state.seen.points.push(point);
+            if point == Point::Call {
+                state.seen.give_ups.extend(state.gives_up_after.take().map(|age| (skip, age)));
+            }
             state.plan.filter(|plan| (plan.point, plan.skip) == (point, skip))
         })
     }

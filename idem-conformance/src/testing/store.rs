@@ -14,7 +14,7 @@ use idem_core::{
     admin::{Admin, Recorded},
     error::{StoreError, StoreErrorKind},
     store::{
-        self, AttemptId, Claim, ClaimOutcome, ClaimRequest, Fence, Record, RecoveryPoint, Repeat,
+        self, AttemptId, Claim, ClaimOutcome, ClaimRequest, Fence, MAX_SPAN, Record, RecoveryPoint, Repeat,
         RepeatUntil, probe::Probe,
     },
 };
@@ -300,6 +300,11 @@ impl Probe for Run {
         let _handler = self.stage.count(|state| &mut state.handlers);
         // Without a budget: if tokio put this poll off, the killed handler would get one more.
         tokio::task::unconstrained(self.stage.until(|state| state.killed.contains(&self.fence))).await;
+    }
+
+    fn call_begins(&self, _effect: &str, gives_up_after: Option<Duration>) {
+        // No harness moves its clock further, and such an age means "never".
+        self.stage.change(|state| state.gives_up_after = gives_up_after.filter(|age| *age <= MAX_SPAN));
     }
 
     async fn commit(

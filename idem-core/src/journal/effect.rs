@@ -2,12 +2,16 @@
 
 use std::{borrow::Cow, error, fmt, marker::PhantomData, ops::Deref, time::Duration};
 
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::value::RawValue;
 
 use crate::{
     BoxError, Policy,
     error::Invalid,
-    journal::{Label, value::digest},
+    journal::{
+        Label,
+        value::{digest, round_trip},
+    },
     values::checkpoint::Repeat,
 };
 
@@ -131,13 +135,14 @@ pub struct EffectName<T> {
     pub(crate) name: Cow<'static, str>,
     input: Option<Result<String, Invalid>>,
     reference: Option<String>,
+    give_up: Option<Result<(Duration, Box<RawValue>), Invalid>>,
     of: PhantomData<fn() -> T>,
 }
 
 impl<T> EffectName<T> {
     /// Creates a name. [`Operation::effect`](crate::Operation::effect) says which names are allowed.
     pub const fn new(name: &'static str) -> Self {
-        Self { name: Cow::Borrowed(name), input: None, reference: None, of: PhantomData }
+        Self { name: Cow::Borrowed(name), input: None, reference: None, give_up: None, of: PhantomData }
     }
 
     /// Names what the call sends, such as payee and amount. A resumed run with another input calls nothing
@@ -159,9 +164,42 @@ impl<T> EffectName<T> {
         Self { reference: Some(reference), ..self }
     }
 
+    /// Lets the worker give up a request whose client has left. Once the request is `age` old by the store's
+    /// clock, the worker records `result` instead of calling again. By default it calls until
+    /// [`max_age`](crate::worker::Worker::max_age).
+    ///
+    /// Choose a result after which your handler releases its reservation and refuses the request. Give it a
+    /// variant of its own, so that no customer reads "declined" during an outage.
+    ///
+    /// A request gives up only if all of these conditions hold:
+    ///
+    /// * The worker runs it. A client's own retry makes the call at any age.
+    /// * The last call has ended with [`Fault::not_done`], or was found not done. So the worker still makes a call
+    ///   that was never tried. It also repeats a keyed call that is open, which only
+    ///   [`void`](crate::Operation::void) ends.
+    /// * No other keyed or at-most-once call of the request is open or has a result. So a capture or a refund that
+    ///   follows its charge never gives up.
+    /// * It is no job.
+    /// * The store is trusted to have its last writes. With [`Engine::after_restore`](crate::Engine::after_restore)
+    ///   or `doubt_unseen`, the worker makes the call.
+    ///
+    /// The run that gives up one call also gives up the later ones that have an `age` which is over, such as a
+    /// fallback or the rest of a batch.
+    ///
+    /// The effect fails with `Invalid` if `result` cannot be stored, or if it is repeatable, since idem cannot
+    /// tell whether such a call was made.
+    #[must_use]
+    pub fn give_up_after(self, age: Duration, result: &T) -> Self
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        Self { give_up: Some(round_trip(result, Policy::MAX_RESULT).map(|(json, _)| (age, json))), ..self }
+    }
+
     pub(crate) fn label(&self) -> Result<Label<'_>, Invalid> {
         let input = self.input.as_ref().map(Result::as_deref).transpose().map_err(Invalid::clone)?;
-        Ok(Label { name: &self.name, input, reference: self.reference.as_deref() })
+        let give_up = self.give_up.as_ref().map(Result::as_ref).transpose().map_err(Invalid::clone)?;
+        Ok(Label { name: &self.name, input, reference: self.reference.as_deref(), give_up })
     }
 }
 
@@ -173,7 +211,7 @@ impl<T> From<&'static str> for EffectName<T> {
 
 impl<T> From<String> for EffectName<T> {
     fn from(name: String) -> Self {
-        Self { name: name.into(), input: None, reference: None, of: PhantomData }
+        Self { name: name.into(), input: None, reference: None, give_up: None, of: PhantomData }
     }
 }
 

@@ -1,5 +1,7 @@
 //! One effect, step or recorded value in a journal.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
@@ -85,11 +87,13 @@ pub(crate) struct Label<'a> {
     pub(crate) name: &'a str,
     pub(crate) input: Option<&'a str>,
     pub(crate) reference: Option<&'a str>,
+    /// The age of the request from which the worker makes no call, and the result that it records instead.
+    pub(crate) give_up: Option<&'a (Duration, Box<RawValue>)>,
 }
 
 impl<'a> Label<'a> {
     pub(crate) fn of(name: &'a str) -> Self {
-        Self { name, input: None, reference: None }
+        Self { name, input: None, reference: None, give_up: None }
     }
 
     /// An upper bound for the bytes of an entry without its result.
@@ -134,8 +138,8 @@ impl Entry {
 
     /// An upper bound for the bytes of the entry.
     pub(super) fn size(&self) -> usize {
-        let label =
-            Label { name: &self.name, input: self.input.as_deref(), reference: self.reference.as_deref() };
+        let (input, reference) = (self.input.as_deref(), self.reference.as_deref());
+        let label = Label { input, reference, ..Label::of(&self.name) };
         label.size() + self.result.as_ref().map_or(0, |result| result.get().len())
     }
 }

@@ -1,6 +1,6 @@
 //! Who has started a run, and which kind of work it runs.
 
-use std::sync::PoisonError;
+use std::{sync::PoisonError, time::Duration};
 
 use super::Run;
 use crate::{journal::Point, store::OperationId};
@@ -17,6 +17,8 @@ pub(crate) enum StartedBy {
 pub(crate) struct ListedOperation {
     pub(crate) operation: OperationId,
     pub(crate) is_old: bool,
+    /// The time since the first claim, by the store's clock.
+    pub(crate) age: Duration,
     /// The count of crashed runs before the last run, if this worker has seen that run return.
     pub(crate) crashed_runs: Option<u32>,
 }

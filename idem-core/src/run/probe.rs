@@ -11,10 +11,11 @@ use std::{
 
 use futures_util::future::{BoxFuture, Either};
 
-use super::Run;
+use super::{Run, kind::RunKind};
 use crate::{
     Error,
     error::StoreError,
+    journal::Label,
     store::{Claim, probe::Probe},
 };
 
@@ -70,6 +71,13 @@ async fn follow<T>(
         biased;
         () = probe.killed() => None,
         returned = work => Some(returned),
+    }
+}
+
+pub(super) fn call_begins(run: &Run, label: Label<'_>) {
+    if let Some(probe) = &run.claim.probe {
+        let give_up = label.give_up.filter(|_| run.kind() != RunKind::Job);
+        probe.call_begins(label.name, give_up.map(|(age, _)| *age));
     }
 }
 

@@ -13,10 +13,12 @@ use crate::{
 pub(super) struct Requested {
     /// The work has asked for an effect or a step, even one that was recorded or not done.
     pub(super) is_any: bool,
-    /// The keyed and at-most-once effects.
+    /// The keyed and at-most-once effects, without those that this run has given up.
     calls: HashSet<String>,
     steps: Vec<String>,
     is_last_a_step: bool,
+    /// The run has recorded a result in place of a call, so a fallback or the rest of a batch gives up too.
+    pub(super) has_given_up: bool,
 }
 
 impl Requested {
@@ -30,6 +32,11 @@ impl Requested {
     pub(super) fn note_step(&mut self, name: &str) {
         (self.is_any, self.is_last_a_step) = (true, true);
         self.steps.push(name.to_owned());
+    }
+
+    pub(super) fn note_given_up(&mut self, name: &str) {
+        self.has_given_up = true;
+        self.calls.remove(name);
     }
 
     /// Returns whether money may have moved: a keyed or at-most-once effect is open or has a result, and is not

@@ -1,7 +1,7 @@
 //! Hooks into a run, for the events that the crash tests of `idem-conformance` cannot see through a
 //! `KeyStore`. Not a stable interface.
 
-use std::{cell::Cell, fmt::Debug};
+use std::{cell::Cell, fmt::Debug, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
@@ -10,8 +10,8 @@ use crate::error::StoreError;
 
 /// Watches the run of the claim that carries it.
 ///
-/// The hooks are called in this order: `starting` once; then `before_poll` and `commit` any number of times,
-/// while `killed` is awaited beside them; and `left` last, when the run ends.
+/// The hooks are called in this order: `starting` once; then the others any number of times, while `killed` is
+/// awaited beside them; and `left` last, when the run ends.
 #[async_trait]
 pub trait Probe: Debug + Send + Sync {
     /// Delays the start of the handler's work until this call returns.
@@ -22,6 +22,9 @@ pub trait Probe: Debug + Send + Sync {
 
     /// Returns when the test kills the run, whose work is then dropped. The future lives as long as the work.
     async fn killed(&self);
+
+    /// Reports that the closure of an effect begins, with the age from which the worker may give up its call.
+    fn call_begins(&self, _effect: &str, _gives_up_after: Option<Duration>) {}
 
     /// Wraps the commit of the step named `step`, or of the response if there is no name.
     async fn commit(

@@ -7,7 +7,7 @@ use payments::{deadline::CANCEL, receipt::RECEIPT};
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
-use crate::shop::{providers, request, start};
+use crate::shop::{is_given_up, providers, request, start};
 
 const PAID: &str = "INSERT INTO payments VALUES ('ch_0', 'a', 500, 0, 'paid', 'o0')";
 
@@ -52,16 +52,23 @@ async fn send(
 #[tokio::test]
 async fn a_payment_is_charged_and_booked_once() {
     for (quirk, expected, charges, jobs) in [
-        (None, (201, 700), 1, &["receipt"][..]),
-        (Some(Quirk::RejectsRepeats), (201, 700), 1, &["receipt"]),
-        (Some(Quirk::ReplaysErrors), (201, 700), 1, &["receipt"]),
-        (Some(Quirk::Pending), (202, 500), 1, &["cancel payment"]),
-        (Some(Quirk::Rejects), (402, 500), 0, &[]),
+        (None, (201, 200), 1, &["receipt"][..]),
+        (Some(Quirk::RejectsRepeats), (201, 200), 1, &["receipt"]),
+        (Some(Quirk::ReplaysErrors), (201, 200), 1, &["receipt"]),
+        (Some(Quirk::Pending), (202, 0), 1, &["cancel payment"]),
+        (Some(Quirk::Rejects), (402, 0), 0, &[]),
     ] {
+        let mut given_up = 0;
         crash_test(SqliteHarness::start().await, async |trial| {
             let bank = quirk.into_iter().fold(trial.provider("bank"), testing::Provider::with);
-            let request = ("/v1/payments", payment("o1", 200));
-            assert_eq!((send(trial, &bank, request).await?, bank.ledger().len()), (expected, charges));
+            let (router, _running) = start(trial, cancelling_providers(trial, bank.clone())).await?;
+            let response = trial.send(&router, &request("/v1/payments", "k1", payment("o1", 200))?).await;
+            if is_given_up(trial, &bank, &response).await? {
+                given_up += 1;
+                return Ok(());
+            }
+            assert_eq!((response.status().as_u16(), balance(trial).await?), expected);
+            assert_eq!(bank.ledger().len(), charges);
             // A declined order is free for another card.
             let orders = sqlx::query_as("SELECT count(*), count(payment) FROM orders");
             let orders: (u8, u8) = orders.fetch_one(trial.harness().sqlite().pool()).await?;
@@ -77,6 +84,9 @@ async fn a_payment_is_charged_and_booked_once() {
             Ok(())
         })
         .await;
+        // A call that stays open for its whole window outlasts `give_up_after` in further trials.
+        let stays_open = matches!(quirk, Some(Quirk::ReplaysErrors | Quirk::Rejects));
+        assert!(given_up == 1 || stays_open && given_up > 1, "{given_up}");
     }
 }
 
@@ -101,8 +111,13 @@ async fn a_user_who_changes_before_the_retry_pays_once() {
         let request = request("/v1/payments", "k1", payment("o1", 200))?;
         trial.send_once(&router, &request).await;
         execute(trial, "UPDATE users SET email = 'clerk@localhost', role = 'clerk'").await?;
-        assert_eq!(trial.send(&router, &request).await.status(), 201);
-        assert_eq!((bank.ledger().len(), balance(trial).await?), (1, 200));
+        let response = trial.send(&router, &request).await;
+        if !is_given_up(trial, &bank, &response).await? {
+            assert_eq!(
+                (response.status().as_u16(), bank.ledger().len(), balance(trial).await?),
+                (201, 1, 200)
+            );
+        }
         Ok(())
     })
     .await;
@@ -111,9 +126,13 @@ async fn a_user_who_changes_before_the_retry_pays_once() {
 #[tokio::test]
 async fn a_second_payment_gets_a_receipt_of_its_own() {
     crash_test(SqliteHarness::start().await, async |trial| {
-        let (router, _running) = start(trial, providers(trial, trial.provider("bank"))).await?;
-        let first = request("/v1/payments", "k1", payment("o1", 200))?;
-        assert_eq!(trial.send(&router, &first).await.status(), 201);
+        let bank = trial.provider("bank");
+        let (router, _running) = start(trial, providers(trial, bank.clone())).await?;
+        let first = trial.send(&router, &request("/v1/payments", "k1", payment("o1", 200))?).await;
+        if is_given_up(trial, &bank, &first).await? {
+            return Ok(());
+        }
+        assert_eq!(first.status(), 201);
         assert_eq!(trial.run_queued().await, ["receipt"]);
 
         let second = request("/v1/payments", "k2", payment("o2", 300))?;

@@ -1,5 +1,5 @@
-use axum::http::{HeaderMap, Request, StatusCode};
-use axum::{Json, Router, extract::Path, routing::get, routing::post};
+use axum::http::{HeaderMap, Request, Response, StatusCode};
+use axum::{Json, Router, body::Bytes, extract::Path, routing::get, routing::post};
 use idem::testing::{self, ProviderError, SqliteHarness, Trial};
 use idem::{BoxError, service::Running};
 use payments::{App, TABLES, provider::Provider, receipt::Mailer, wire};
@@ -44,6 +44,21 @@ pub async fn start(trial: &Trial<SqliteHarness>, providers: Router) -> Result<(R
     let provider = Provider { http, url, webhook_secret: String::new() };
     let (router, service) = wire(trial.engine(), App { store, provider, mailer });
     Ok((router, trial.start(service)))
+}
+
+/// In one trial the bank refuses the call, and the client stays away until the worker has given up. Then nothing may be
+/// charged, and the order has to be free.
+pub async fn is_given_up(
+    trial: &Trial<SqliteHarness>,
+    bank: &testing::Provider,
+    response: &Response<Bytes>,
+) -> Result<bool, BoxError> {
+    let is_given_up = String::from_utf8_lossy(response.body()).contains("The provider was unavailable");
+    if is_given_up {
+        let orders = sqlx::query("SELECT 1 FROM orders").fetch_all(trial.harness().sqlite().pool()).await?;
+        assert_eq!((response.status().as_u16(), bank.ledger().len(), orders.len()), (402, 0, 0));
+    }
+    Ok(is_given_up)
 }
 
 pub fn request(path: &str, key: &str, body: Value) -> Result<Request<String>, BoxError> {

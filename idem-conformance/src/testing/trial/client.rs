@@ -98,6 +98,9 @@ impl<H: Harness> Trial<H> {
             let cause = cause.as_deref().unwrap_or(NO_CLAIM);
             self.stage.fail(format!("the request claimed no key, so nothing was tested; {cause}"));
         }
+        if let Some(away) = self.stage.read(|state| state.plan?.away) {
+            self.harness.elapse(away).await;
+        }
         outcome
     }
 
