@@ -198,7 +198,8 @@ impl Stripe {
         Ok(intent)
     }
 
-    /// Stripe may yet carry out a confirmation that has failed, so only a cancel ends the doubt about it.
+    /// Stripe may yet carry out a confirmation that has failed, so only a cancel ends the doubt about it. The worker
+    /// asks after the third failed run. A retry may confirm meanwhile, and Stripe then lets only one of them win.
     async fn end_confirmation(&self, open: &OpenEffect) -> Result<Finding<Object>, BoxError> {
         let id = open.reference.as_deref().ok_or("no reference")?;
         let mut intent = self.fetch_payment(id).await?;

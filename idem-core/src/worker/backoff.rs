@@ -11,6 +11,8 @@ use uuid::Uuid;
 use super::turns::Due;
 use crate::{KeyId, admin::Stuck, store::OperationId};
 
+/// The shortest pause between two questions about a new doubt, since passes can follow each other at once.
+const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after the first failure of an operation, which doubles up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_mins(1);
 /// After this time, an operation only waits for [its turn](super::turns).
@@ -18,7 +20,7 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(5);
 
 #[derive(Default)]
 pub(super) struct Backoff {
-    failures: HashMap<(KeyId, OperationId), Failure>,
+    failures: HashMap<Name, Failure>,
     /// The whole lane waits so long, after it has given up a list without a success.
     pub(super) rests_until: Option<Instant>,
 }
@@ -37,9 +39,14 @@ impl Backoff {
         self.failures.remove(&name(stuck));
     }
 
-    pub(super) fn postpone(&mut self, stuck: &Stuck) {
+    pub(super) fn postpone(&mut self, stuck: &Stuck, grace: Duration) {
         let last = self.failures.get(&name(stuck));
-        let pause = last.map_or(FIRST_PAUSE, |failure| (failure.pause * 2).min(LONGEST_PAUSE));
+        let pause = if stuck.in_doubt && stuck.stuck_for < grace {
+            // An early question must not delay the one after the grace period.
+            (stuck.stuck_for / 2).max(SHORTEST_PAUSE).min(grace.saturating_sub(stuck.stuck_for))
+        } else {
+            last.map_or(FIRST_PAUSE, |failure| (failure.pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE))
+        };
         self.failures.insert(name(stuck), Failure { at: Instant::now(), pause });
     }
 
@@ -49,7 +56,7 @@ impl Backoff {
         let listed: HashSet<_> = stuck.iter().map(|it| it.operation).collect();
         // An operation is not listed during a try and the grace period after it, so its backoff is kept for a
         // while.
-        self.failures.retain(|(_, operation), failure| {
+        self.failures.retain(|(_, operation, _), failure| {
             failure.at.elapsed() < failure.pause * 3 || listed.contains(operation)
         });
         stuck.retain(|it| {
@@ -71,6 +78,9 @@ impl Backoff {
     }
 }
 
-fn name(stuck: &Stuck) -> (KeyId, OperationId) {
-    (stuck.id.clone(), stuck.operation)
+/// An operation, and whether it is in doubt. The questions about a blocked one must not delay that about its doubt.
+type Name = (KeyId, OperationId, bool);
+
+fn name(stuck: &Stuck) -> Name {
+    (stuck.id.clone(), stuck.operation, stuck.in_doubt)
 }

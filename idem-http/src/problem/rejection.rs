@@ -13,12 +13,12 @@ const STORE_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The `Retry-After` when the outcome is unknown. It is longer, because the record probably keeps its lease
 /// for a while.
 const UNKNOWN_RETRY_AFTER: Duration = Duration::from_secs(5);
-/// The `Retry-After` when an operator or a reconciliation has to decide.
+/// The longest `Retry-After` when an operator or a reconciliation has to decide.
 const IN_DOUBT_RETRY_AFTER: Duration = Duration::from_mins(2);
 
 /// Returns the `Retry-After` while a call with a provider key keeps failing. The pause grows slowly, since
-/// most outages are short. In the end it exceeds the worker's grace period, because each retry delays
-/// reconciliation by that period.
+/// most outages are short. In the end it exceeds the worker's grace period, because an operator can settle
+/// the call only after such a time without a run.
 pub(crate) fn pause_after_runs(runs: u64) -> Duration {
     match runs {
         0..=2 => UNKNOWN_RETRY_AFTER,
@@ -197,8 +197,12 @@ impl Rejection {
         if let Self::InProgress { retry_after } = self {
             return Some(*retry_after);
         }
+        if let Self::InDoubt { since } = self {
+            // A reconciliation often settles a new doubt in seconds. A wrong clock only changes this hint.
+            let age = since.elapsed().unwrap_or_default();
+            return Some((age / 2).clamp(UNKNOWN_RETRY_AFTER, IN_DOUBT_RETRY_AFTER));
+        }
         match self.status() {
-            StatusCode::CONFLICT => Some(IN_DOUBT_RETRY_AFTER),
             StatusCode::SERVICE_UNAVAILABLE if *self == Self::OutcomeUnknown => Some(UNKNOWN_RETRY_AFTER),
             StatusCode::SERVICE_UNAVAILABLE => Some(STORE_RETRY_AFTER),
             _ => None,

@@ -124,8 +124,10 @@ async fn a_recorded_step_is_passed_before_the_end_and_a_name_used_once() {
         Err::<StoredResponse, BoxError>("killed".into())
     });
     assert!(matches!(ran.await, Err(RunError::Work(_))));
+    let store = rig.store.clone();
     let ran = rig.run(resumable(), async move |op: Operation| {
-        let refused = op.join_transaction().await.expect_err("the step was renamed");
+        let ended = end(op.join_transaction().await?, store, Fate::Committed, "paid").await;
+        let refused = ended.expect_err("the step was renamed");
         Err::<StoredResponse, BoxError>(refused.into())
     });
     assert_eq!(work_error(&ran.await), Some(ErrorKind::Invalid));

@@ -1,10 +1,11 @@
 """Follows docs/tutorial.md as the page gives it, and then the commands of examples/payments/README.md.
 
 The comment of a command says what to expect. Its first number of three digits is the status, and quoted
-text has to appear in the output of `idem`, or else in that of the mock. With "later", the store's leases
-become five minutes older, and the command is repeated until the worker has done its part. With "kill" or
-"Ctrl-C", the service gets that signal as soon as the mock has charged, and is started again. In the end,
-the books have to equal the mock's ledger.
+text has to appear in the output of `idem`, or else in that of the mock. With "later", the command is
+repeated until the worker has done its part, and the wait is printed. Unless the comment promises less than a
+minute, the store's leases first become five minutes older. With "kill" or "Ctrl-C", the service gets that
+signal as soon as the mock has charged, and is started again. In the end, the books have to equal the mock's
+ledger.
 
 Needs curl, and `idem` in target/debug. It skips `cargo install`, which the proof `readme` runs.
 """
@@ -139,8 +140,11 @@ class Reader:
         seen: int = len(self.ledger.read_text())
         status: str = "".join(re.findall(r"\b\d{3}\b", comment)[:1])
         if "later" in comment:
-            self.sql(AGE_LEASES)
+            began: float = time.monotonic()
+            if not re.search(r"\b[1-5]\d seconds later", comment):
+                self.sql(AGE_LEASES)
             until(command, lambda: self.send(command).communicate()[0].endswith(f" {status}\n"))
+            print(f"waited for {time.monotonic() - began:.0f} s", flush=True)
         request: subprocess.Popen[str] = self.send(command)
         for word, number in SIGNALS.items():
             if word in comment:

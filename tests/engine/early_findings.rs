@@ -1,0 +1,162 @@
+//! What `reconcile_early` asks about before the worker's grace period is over, and what then counts.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use axum::{Router, http::Request, routing::post};
+use idem::{
+    Effect, Engine, Fault, Idempotency, Job, MemoryStore, Operation, Problem, Scope,
+    engine::EffectName,
+    memory::ManualClock,
+    testing::{Harness as _, SqliteHarness},
+    worker::{Finding, OpenEffect, Worker},
+};
+use tower::ServiceExt as _;
+
+use crate::{
+    gateway::{KEYED, ONCE},
+    rig::Result,
+};
+
+const CHARGE: EffectName<()> = EffectName::new("charge");
+const SECOND: Duration = Duration::from_secs(1);
+
+/// No call gets a reply.
+#[derive(Clone, Default)]
+struct Bank {
+    is_charged: Arc<AtomicBool>,
+    calls: Arc<AtomicUsize>,
+    questions: Arc<AtomicUsize>,
+}
+
+impl Bank {
+    fn that_charges(is_charged: bool) -> Self {
+        Self { is_charged: Arc::new(is_charged.into()), ..Self::default() }
+    }
+
+    async fn charge(&self, op: &mut Operation, effect: Effect) -> std::result::Result<(), idem::Error> {
+        op.effect(CHARGE, effect, async |_| {
+            self.calls.fetch_add(1, SeqCst);
+            Err(Fault::unknown("timed out"))
+        })
+        .await
+    }
+
+    fn asked_by(&self, worker: Worker, is_early: bool) -> Worker {
+        let bank = self.clone();
+        let find = async move |_: OpenEffect| {
+            bank.questions.fetch_add(1, SeqCst);
+            Ok(if bank.is_charged.load(SeqCst) { Finding::Happened(()) } else { Finding::DidNotHappen })
+        };
+        if is_early { worker.reconcile_early(CHARGE, find) } else { worker.reconcile(CHARGE, find) }
+    }
+}
+
+/// Returns the seconds that a client waits which obeys `Retry-After`. The worker makes a pass every ten seconds.
+async fn wait_of_client(is_early: bool, first_pass: u64) -> Result<u64> {
+    let (harness, bank) = (SqliteHarness::start().await, Bank::that_charges(true));
+    let worker = bank.asked_by(Worker::new(&harness.store()), is_early);
+    let idem = Idempotency::new(Engine::new(harness.store()), |_| Scope::new(1).ok()).store_requests();
+    let state = bank.clone();
+    let handler = async move |mut op: Operation| Ok::<_, Problem>(state.charge(&mut op, ONCE).await?);
+    let router = Router::new().route("/", post(idem.resumable(handler)));
+    let mut next_try = 0;
+    for second in 0..300 {
+        if second == next_try {
+            let request = Request::post("/").header("idempotency-key", "k").body(String::new())?;
+            let response = router.clone().oneshot(request).await?;
+            if response.status() == 200 {
+                assert_eq!(bank.calls.load(SeqCst), 1);
+                return Ok(second);
+            }
+            next_try += response.headers()["retry-after"].to_str()?.parse::<u64>()?;
+        }
+        if second % 10 == first_pass {
+            worker.pass().await?;
+        }
+        harness.elapse(SECOND).await;
+    }
+    Err("the client has no response".into())
+}
+
+#[tokio::test]
+async fn after_a_lost_reply_a_client_has_its_response_within_twenty_seconds() -> Result {
+    for first_pass in [0, 5, 9] {
+        let waited = wait_of_client(true, first_pass).await?;
+        assert!(waited <= 20, "{waited} s");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_function_of_plain_reconcile_waits_for_the_grace_period() -> Result {
+    assert!(wait_of_client(false, 0).await? > 50);
+    Ok(())
+}
+
+struct Renewals {
+    clock: ManualClock,
+    job: Job<(), ()>,
+    worker: Worker,
+}
+
+impl Renewals {
+    fn new(bank: &Bank, effect: Effect) -> Self {
+        let (clock, state) = (ManualClock::new(), bank.clone());
+        let store = MemoryStore::with_clock(clock.clone());
+        let job = Job::new(&Engine::new(store.clone()), "renewal", async move |mut op: Operation, ()| {
+            Ok(state.charge(&mut op, effect).await?)
+        });
+        Self { worker: bank.asked_by(Worker::new(&store).job(&job), true), clock, job }
+    }
+
+    /// Makes a pass, and lets a second go by. Returns whether the pass has settled something.
+    async fn tick(&self) -> bool {
+        let is_settled = self.worker.pass().await.expect("a pass").settled > 0;
+        self.clock.advance(SECOND);
+        tokio::time::advance(SECOND).await;
+        is_settled
+    }
+
+    /// Runs the job every 30 seconds for ten minutes, and returns the second in which it has ended.
+    async fn poll(&self) -> Option<u64> {
+        for second in 0..600 {
+            if second % 30 == 0 && self.job.run(1, ()).await.is_ok() {
+                return Some(second);
+            }
+            self.tick().await;
+        }
+        None
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn did_not_happen_counts_only_after_the_grace_period() {
+    let bank = Bank::that_charges(false);
+    let renewals = Renewals::new(&bank, ONCE);
+    assert!(renewals.job.run(1, ()).await.is_err());
+    for second in 0..60 {
+        assert!(!renewals.tick().await, "at {second} s");
+    }
+    assert!((2..15).contains(&bank.questions.load(SeqCst)), "{:?}", bank.questions);
+    assert!(renewals.tick().await, "the early questions have delayed the one that counts");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_that_runs_a_failing_job_does_not_keep_its_charge_from_being_booked() {
+    let bank = Bank::that_charges(true);
+    assert_eq!((Renewals::new(&bank, KEYED).poll().await, bank.calls.load(SeqCst)), (Some(90), 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn within_the_grace_period_the_worker_only_asks() {
+    let bank = Bank::that_charges(false);
+    assert_eq!((Renewals::new(&bank, KEYED).poll().await, bank.calls.load(SeqCst)), (None, 20));
+    // After 60 s, and then with pauses of one, two and four minutes.
+    assert_eq!(bank.questions.load(SeqCst), 4);
+}
