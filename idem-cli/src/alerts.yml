@@ -3,10 +3,10 @@
 groups:
   - name: idem
     rules:
-      # The worker has had its turn after 5 minutes.
+      # A doubt is overdue after 2 minutes, by default. An older release lacks that gauge, and then each doubt counts.
       - alert: IdemInDoubt
-        expr: max by (job) (idem_in_doubt) > 0
-        for: 5m
+        expr: max by (job) (idem_in_doubt) > 0 unless max by (job) (idem_in_doubt_overdue) == 0
+        for: 3m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} operations are in doubt, and their retries get 409"

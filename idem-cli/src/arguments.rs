@@ -46,6 +46,7 @@ pub(crate) struct Arguments {
     pub(crate) json: bool,
     /// Exit with 5 if an operation is in doubt, blocked or stopped, or a message is a dead letter
     ///
+    /// A doubt counts a minute after --longest-call, since a reconciliation may settle it until then.
     /// It also does so if the worker is late, as --waiting describes. The command prints only counts instead of the incidents.
     #[arg(long)]
     pub(crate) check: bool,

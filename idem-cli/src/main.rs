@@ -146,6 +146,7 @@ async fn run(arguments: Arguments) -> Output {
     match command {
         None => {
             let limits = overview::Limits {
+                doubt: database.longest_call.saturating_add(Duration::from_mins(1)),
                 overdue: overdue.map(Into::into),
                 waiting: waiting.map(Into::into),
                 oldest_message: oldest_message.map(Into::into),

@@ -28,6 +28,8 @@ const WAITING: Duration = Duration::from_hours(1);
 
 /// How long work may wait before `--check` fails.
 pub(crate) struct Limits {
+    /// For an operation in doubt, which a reconciliation may still settle.
+    pub(crate) doubt: Duration,
     /// For any work.
     pub(crate) overdue: Option<Duration>,
     /// For a stored request or a job.
@@ -38,13 +40,14 @@ pub(crate) struct Limits {
 
 /// `idem` is the start of each suggested command.
 pub(crate) async fn run(desk: &Desk, idem: &str, json: bool, check: bool, limits: Limits) -> Output {
-    let Limits { overdue, waiting: patience, oldest_message } = limits;
+    let Limits { doubt, overdue, waiting: patience, oldest_message } = limits;
     let patience = patience.or((check && overdue.is_none()).then_some(WAITING));
     let oldest_message = oldest_message.into_iter().chain(overdue).min();
     let Backlog { place, in_doubt, blocked, mut abandoned, outbox, .. } = desk.backlog().await?;
     let is_late = |it: &Listed| has_waited(it, overdue) || it.stored && has_waited(it, patience);
     let has_late_message = outbox.waiting > 0 && oldest_message.is_some_and(|most| outbox.oldest >= most);
-    let needs_person = !in_doubt.is_empty() || !blocked.is_empty() || outbox.dead > 0 || has_late_message;
+    let has_late_doubt = in_doubt.iter().any(|it| has_waited(it, Some(doubt)) || has_waited(it, overdue));
+    let needs_person = has_late_doubt || !blocked.is_empty() || outbox.dead > 0 || has_late_message;
     // No job is older than the oldest message.
     let has_late_job = match patience.filter(|most| outbox.waiting > 0 && outbox.oldest >= *most) {
         Some(most) => JobLine::is_any_overdue(desk, most).await?,

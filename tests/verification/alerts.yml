@@ -17,6 +17,14 @@ tests:
             exp_annotations:
               summary: "shop: 1 operations are in doubt, and their retries get 409"
               runbook_url: docs/guides/alerts.md#idemindoubt
+  - name: doubts that follow each other, and that the worker settles in time, page nobody
+    interval: 1m
+    input_series:
+      - { series: 'idem_in_doubt{job="shop"}', values: "2x30" }
+      - { series: 'idem_in_doubt_overdue{job="shop"}', values: "0x20 1x10" }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="IdemInDoubt"})', eval_time: 19m }
+      - { expr: 'count(ALERTS{alertname="IdemInDoubt", alertstate="firing"})', eval_time: 25m, exp_samples: [{ value: 1 }] }
   - name: the first corrupt record fires, although its counter was not there before
     interval: 1m
     input_series:

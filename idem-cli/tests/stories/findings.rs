@@ -3,6 +3,20 @@
 use super::*;
 
 #[tokio::test]
+async fn nobody_is_called_for_a_doubt_that_the_worker_may_still_settle() {
+    let world = World::new().await;
+    world.kill("order-1", true).await;
+    // The lease takes 90 seconds of the first step.
+    for (code, advice) in [(0, "The worker may still settle it"), (5, "Decide, and it resumes")] {
+        world.elapse(2).await;
+        let check = world.idem(&["--check"]).await;
+        assert!(check.code == code && check.text.contains("1 in doubt"), "{check:?}");
+        let shown = world.idem(&["show", &world.doubt().await]).await.text;
+        assert!(shown.contains(advice), "{shown}");
+    }
+}
+
+#[tokio::test]
 async fn a_charge_that_happened_is_found_and_the_retry_gets_it() {
     let world = World::new().await;
     assert_eq!(world.idem(&["--check"]).await.code, 0, "nothing waits");

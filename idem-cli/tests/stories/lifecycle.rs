@@ -27,7 +27,7 @@ async fn a_service_with_a_doubt_is_copied_and_a_customer_is_erased() {
         let records = json!({ "table": "records", "rows": 2, "added": added, "only_in_target": 0 });
         assert_eq!(serde_json::from_str::<Value>(&said.text).unwrap()[0], records, "{said:?}");
     }
-    assert_eq!(idem(&file, &["--check"]).await.code, 5, "the doubt has come along");
+    assert_eq!(idem(&file, &["--check", "--overdue", "0s"]).await.code, 5, "the doubt has come along");
 
     let doubt = world.doubt().await;
     let erase = async |more: &[&str]| world.idem(&[&["erase", "--scope", "acct_7"], more].concat()).await;
