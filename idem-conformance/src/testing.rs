@@ -53,6 +53,7 @@ mod provider;
 mod stage;
 mod store;
 mod trial;
+mod unknown;
 mod writes;
 
 use std::{
@@ -95,6 +96,7 @@ const WITHOUT_FAILED_WRITES: &str =
 /// With the story of the first trial that fails: if `test` panics or returns an error, if the request never
 /// reaches [`Trial::engine`], if no retry can finish the operation, if a replay differs from the response, or
 /// if a [`Provider`] does something twice, gets two inputs under one key, or gets the client's own key. Also if
+/// the handler goes on while a call is open, or if a closure returns a value after its reply was lost. Also if
 /// the trial's worker lacks the route of the stored request, or if it has a handler that stores none and the
 /// request is not stored. With a service, also for the mistakes that [`Trial::start`] names.
 ///

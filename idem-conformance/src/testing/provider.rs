@@ -12,7 +12,8 @@ use super::{
 ///
 /// Call it where your code would call the real one. By default it recognises a repeated key. The test fails if
 /// a key comes again with another input, or if an input is carried out again that the trial without a fault
-/// did not repeat. Clones share the ledger.
+/// did not repeat. It also fails if the closure of a keyed or at-most-once effect returns a value after a lost
+/// reply, without having learnt the outcome from a lookup, a void or an answered repeat. Clones share the ledger.
 ///
 /// [`call`](Self::call) returns an id or a [`ProviderError`], which you map to your client's errors.
 ///
@@ -20,6 +21,7 @@ use super::{
 /// |---|---|
 /// | has no idempotency keys | `.without_keys()` |
 /// | has no keys, and a repeat does no harm | `.without_keys().allow_repeats()` |
+/// | moves no money, or a webhook or a job settles a call whose reply is lost | `.allow_unknown_outcomes()` |
 /// | declines this request | `.declining()` |
 /// | keeps the keys of your accounts apart | `.for_one_account()` |
 /// | refuses a request permanently, refuses a repeat, or replays its own 500 | `.with(…)` with [`Quirk::Rejects`], [`Quirk::RejectsRepeats`] or [`Quirk::ReplaysErrors`] |
@@ -33,6 +35,7 @@ pub struct Provider {
     name: String,
     has_keys: bool,
     allows_repeats: bool,
+    allows_unknown_outcomes: bool,
     declines: bool,
     is_shared: bool,
     quirk: Option<Quirk>,
@@ -94,6 +97,7 @@ impl Provider {
             name,
             has_keys: true,
             allows_repeats: false,
+            allows_unknown_outcomes: false,
             declines: false,
             is_shared: true,
             quirk: None,
@@ -110,6 +114,13 @@ impl Provider {
     #[must_use]
     pub fn allow_repeats(self) -> Self {
         Self { allows_repeats: true, ..self }
+    }
+
+    /// Does not fail the test if an effect returns a value although the reply to this call was lost. That is right
+    /// only if the call moves no money, such as an SMS, or if a webhook or a job settles it.
+    #[must_use]
+    pub fn allow_unknown_outcomes(self) -> Self {
+        Self { allows_unknown_outcomes: true, ..self }
     }
 
     /// Declines every call with [`ProviderError::Declined`], and adds nothing to the ledger. Calls are still refused,
@@ -160,7 +171,15 @@ impl Provider {
         let plan = stage.reach(Point::Call);
         stage.pass(plan, Side::Before, &name).await.map_err(failed)?;
         let id = stage.change(|state| self.answer(state, Call { name: &name, key: key.clone(), input }));
-        stage.pass(plan, Side::After, &name).await.map_err(failed)?;
+        let is_carried_out = matches!(id, Ok(_) | Err(ProviderError::Pending | ProviderError::TimedOut));
+        let passed = stage.pass(plan, Side::After, &name).await;
+        let is_lost = matches!(passed, Err(Stop::Failed(_))) || id == Err(ProviderError::TimedOut);
+        if is_carried_out && is_lost && !self.allows_unknown_outcomes {
+            stage.change(|state| state.unknown.lose_reply(&self.name, &key));
+        } else if is_carried_out && self.has_keys {
+            self.tell(Some(&key));
+        }
+        passed.map_err(failed)?;
         id
     }
 
@@ -179,20 +198,29 @@ impl Provider {
         stage.pass(plan, Side::Before, &name).await.map_err(error)?;
         stage.change(|state| {
             state.note(&format!("{name}: done"));
-            state.voids.insert(voided, true);
+            state.voids.insert(voided.clone(), true);
         });
-        stage.pass(plan, Side::After, &name).await.map_err(error)
+        stage.pass(plan, Side::After, &name).await.map_err(error)?;
+        self.tell(Some(&voided.1));
+        Ok(())
     }
 
     /// Returns the id of the first entry with this key, for a reconciliation.
     pub fn find(&self, key: impl Display) -> Option<String> {
         let key = key.to_string();
+        self.tell(Some(&key));
         self.stage.read(|state| Some(self.standing(state).find(|entry| entry.key == key)?.id.clone()))
     }
 
     /// Returns the inputs that were carried out, the oldest first.
     pub fn ledger(&self) -> Vec<String> {
+        self.tell(None);
         self.stage.read(|state| self.standing(state).map(|entry| entry.input.clone()).collect())
+    }
+
+    /// Notes that the caller now knows what became of the calls with this key, or of all calls.
+    fn tell(&self, key: Option<&str>) {
+        self.stage.change(|state| state.unknown.learn(&self.name, key));
     }
 
     fn own<'a>(&self, ledger: &'a [Entry]) -> impl Iterator<Item = &'a Entry> {

@@ -11,7 +11,10 @@ use bytes::Bytes;
 use idem_core::{KeyId, store::Fence};
 use tokio::sync::watch;
 
-use super::plan::{Fault, Plan, Point, Side};
+use super::{
+    plan::{Fault, Plan, Point, Side},
+    unknown::UnknownOutcomes,
+};
 
 /// A longer story loses its middle.
 const MAX_LINES: usize = 60;
@@ -168,6 +171,7 @@ pub(super) struct State {
     pub(super) jobs_elsewhere: HashSet<String>,
     /// The `give_up_after` of the effect whose closure has just begun, until its call comes.
     pub(super) gives_up_after: Option<Duration>,
+    pub(super) unknown: UnknownOutcomes,
     /// The effects that were open before the worker's pass, until the next run shows what became of them.
     pub(super) asked: HashMap<KeyId, Vec<String>>,
     /// An effect of which a reconciliation has said that it did not happen.

@@ -302,9 +302,26 @@ impl Probe for Run {
         tokio::task::unconstrained(self.stage.until(|state| state.killed.contains(&self.fence))).await;
     }
 
-    fn call_begins(&self, _effect: &str, gives_up_after: Option<Duration>) {
-        // No harness moves its clock further, and such an age means "never".
-        self.stage.change(|state| state.gives_up_after = gives_up_after.filter(|age| *age <= MAX_SPAN));
+    fn call_begins(&self, effect: &str, gives_up_after: Option<Duration>) {
+        self.stage.change(|state| {
+            state.unknown.begin(self.fence, effect);
+            // No harness moves its clock further, and such an age means "never".
+            state.gives_up_after = gives_up_after.filter(|age| *age <= MAX_SPAN);
+        });
+    }
+
+    fn call_ends(&self, effect: &str, is_final_value: bool) {
+        self.stage.change(|state| {
+            if let Some(mistake) = state.unknown.end(self.fence, effect, is_final_value) {
+                state.blame(mistake);
+            }
+        });
+    }
+
+    fn went_on(&self, error: String) {
+        self.stage.change(|state| {
+            state.blame(format!("the work went on while a call was open, which breaks rule 2: {error}"))
+        });
     }
 
     async fn commit(
@@ -333,6 +350,7 @@ impl Probe for Run {
     fn left(&self, failure: Option<String>) {
         self.stage.change(|state| {
             state.running.remove(&self.fence);
+            state.unknown.end_run(self.fence);
             state.failure = failure;
         });
     }

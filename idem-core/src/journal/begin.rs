@@ -21,7 +21,7 @@ const OTHER_INPUT: &str = "an earlier run began this effect with another input, 
 const SKIPPED: &str = "a recorded effect or step was skipped; if the handler decides on live data, decide \
     in a step or with `Operation::record`; a loop needs a fixed order, which a `HashSet` or `HashMap` lacks even if \
     it is recorded; if the effect was renamed or removed, put it back; void a call with `Operation::void`";
-const OPEN: &str = "the call may have happened, so nothing else is paid and the operation cannot end; return this \
+pub(crate) const OPEN: &str = "the call may have happened, so nothing else is paid and the operation cannot end; return this \
     error, give each payee a job, and void a call before a fallback; only a call that moves no money may return an \
     unknown outcome as a value";
 const PASSED_OVER: &str = "an earlier run went on after this had failed, or this run has skipped that one, so \

@@ -14,6 +14,8 @@ use crate::{
 impl Run {
     /// Notes an error before the work gets it, since the work may hide it in a response.
     pub(crate) fn note_error(&self, error: Error) -> Error {
+        #[cfg(feature = "__probe")]
+        super::probe::refused(self, &error);
         self.note_failure(Failure::of(&error));
         error.reported()
     }

@@ -15,7 +15,7 @@ use super::{Run, kind::RunKind};
 use crate::{
     Error,
     error::StoreError,
-    journal::Label,
+    journal::{Label, OPEN},
     store::{Claim, probe::Probe},
 };
 
@@ -78,6 +78,21 @@ pub(super) fn call_begins(run: &Run, label: Label<'_>) {
     if let Some(probe) = &run.claim.probe {
         let give_up = label.give_up.filter(|_| run.kind() != RunKind::Job);
         probe.call_begins(label.name, give_up.map(|(age, _)| *age));
+    }
+}
+
+pub(super) fn call_ends(run: &Run, effect: &str, is_final_value: bool) {
+    if let Some(probe) = &run.claim.probe {
+        probe.call_ends(effect, is_final_value);
+    }
+}
+
+/// Tells the probe if an open call is the cause of this error.
+pub(crate) fn refused(run: &Run, error: &Error) {
+    if let Some(probe) = &run.claim.probe
+        && error.to_string().contains(OPEN)
+    {
+        probe.went_on(error.to_string());
     }
 }
 

@@ -26,6 +26,13 @@ pub trait Probe: Debug + Send + Sync {
     /// Reports that the closure of an effect begins, with the age from which the worker may give up its call.
     fn call_begins(&self, _effect: &str, _gives_up_after: Option<Duration>) {}
 
+    /// Reports that this closure has ended, and whether it was that of a keyed or at-most-once effect and has
+    /// returned a value. A closure that is dropped has no such report.
+    fn call_ends(&self, _effect: &str, _is_final_value: bool) {}
+
+    /// Reports that the work has tried to end the operation, or to make another call, while a call was open.
+    fn went_on(&self, _error: String) {}
+
     /// Wraps the commit of the step named `step`, or of the response if there is no name.
     async fn commit(
         &self,

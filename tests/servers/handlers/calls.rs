@@ -198,7 +198,7 @@ async fn a_look_up_that_asks_for_another_reference() {
 
 #[tokio::test]
 async fn a_timeout_that_is_recorded_as_a_declined_card() {
-    let story = r#"the reply to the call bank("5 EUR") was lost; …charged, and told 402"#;
+    let story = r#"the reply to the call bank("5 EUR") was lost; `charge` returned a value…rule 2"#;
     exhibit(memory, story, async |trial, is_wrong| {
         let bank = trial.provider("bank");
         let app = app(trial, &bank, move |mut op, bank| async move {

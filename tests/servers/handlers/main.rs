@@ -23,4 +23,5 @@ mod requests;
 mod rig;
 mod rows;
 mod rules;
+mod unknown_outcomes;
 mod with_servers;
