@@ -91,6 +91,7 @@ features! {
     DelayedJobs 0,
     EqualRequests 0,
     WriteSets 0,
+    GiveUps 0,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -260,6 +260,9 @@ impl App {
     }
 }
 
+/// The result of a call that the worker has given up. The handler treats it as a decline.
+const GIVEN_UP: &str = "given up";
+
 struct Run<'a> {
     app: &'a App,
     op: Operation,
@@ -365,7 +368,10 @@ impl Run<'_> {
     async fn effects(&mut self, calls: &[Call]) -> Result<Vec<String>, Error> {
         let (app, order, kind) = (self.app, self.order, calls[0].kind);
         let name = |call: &Call| {
-            let name = EffectName::from(call.number.to_string());
+            let mut name = EffectName::from(call.number.to_string());
+            if app.story.on.has(F::GiveUps) && kind != Kind::Repeatable {
+                name = name.give_up_after(Duration::from_mins(5), &GIVEN_UP.to_owned());
+            }
             let is_large = app.story.purchases[order.key.purchase].is_large;
             if is_large { name.input(&order.cents).reference(order.body()) } else { name }
         };
@@ -375,7 +381,7 @@ impl Run<'_> {
             let now = facts.now;
             facts.of(order.key).asked.entry(call.number).or_insert(now);
         }
-        let results = if let [call] = calls {
+        let mut results = if let [call] = calls {
             vec![self.op.effect(name(call), effect(kind), |key| send(*call, key)).await?]
         } else {
             self.meet(F::Batches);
@@ -383,6 +389,10 @@ impl Run<'_> {
             self.op.effects(list, effect(kind), 2, send).await?
         };
         let mut facts = app.host.outside.facts();
+        for result in results.iter_mut().filter(|result| *result == GIVEN_UP) {
+            facts.meet(order.key, F::GiveUps);
+            "declined".clone_into(result);
+        }
         if kind == Kind::Repeatable {
             facts.of(order.key).results.extend(calls.iter().map(|call| call.number));
         }

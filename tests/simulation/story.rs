@@ -174,6 +174,9 @@ impl Story {
         if random.u8(0..3) == 0 {
             story.on = story.on | F::WriteSets;
         }
+        if random.u8(0..4) == 0 {
+            story.on = story.on | F::GiveUps;
+        }
         story
     }
 
