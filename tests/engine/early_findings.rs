@@ -11,6 +11,7 @@ use std::{
 use axum::{Router, http::Request, routing::post};
 use idem::{
     Effect, Engine, Fault, Idempotency, Job, MemoryStore, Operation, Problem, Scope,
+    admin::Admin as _,
     engine::EffectName,
     memory::ManualClock,
     testing::{Harness as _, SqliteHarness},
@@ -159,4 +160,27 @@ async fn within_the_grace_period_the_worker_only_asks() {
     assert_eq!((Renewals::new(&bank, KEYED).poll().await, bank.calls.load(SeqCst)), (None, 20));
     // After 60 s, and then with pauses of one, two and four minutes.
     assert_eq!(bank.questions.load(SeqCst), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_an_outage_the_early_questions_hold_up_none_that_counts() -> Result {
+    let (clock, bank) = (ManualClock::new(), Bank::that_charges(false));
+    let (store, state) = (MemoryStore::with_clock(clock.clone()), bank.clone());
+    let job = Job::new(&Engine::new(store.clone()), "renewal", async move |mut op: Operation, ()| {
+        Ok(state.charge(&mut op, ONCE).await?)
+    });
+    let worker = bank.asked_by(Worker::new(&store), true);
+    for second in 0..200 {
+        for number in 0..2 {
+            assert!(job.run((second, number), ()).await.is_err());
+        }
+        if second % 10 == 0 {
+            worker.pass().await?;
+            let doubts = store.stuck(1000).await?.into_iter().filter(|it| it.in_doubt);
+            assert!(doubts.map(|it| it.stuck_for).max() < Some(Worker::GRACE), "at {second} s");
+        }
+        clock.advance(SECOND);
+        tokio::time::advance(SECOND).await;
+    }
+    Ok(())
 }

@@ -176,7 +176,7 @@ impl Provider {
         let is_lost = matches!(passed, Err(Stop::Failed(_))) || id == Err(ProviderError::TimedOut);
         if is_carried_out && is_lost && !self.allows_unknown_outcomes {
             stage.change(|state| state.unknown.lose_reply(&self.name, &key));
-        } else if is_carried_out && self.has_keys {
+        } else if is_carried_out && (self.has_keys || self.allows_repeats) {
             self.tell(Some(&key));
         }
         passed.map_err(failed)?;

@@ -39,8 +39,8 @@ impl UnknownOutcomes {
         let provider = self.lost.extract_if(.., |lost| lost.suspects.is_empty()).last()?.provider;
         Some(format!(
             "`{effect}` returned a value, although {provider} has carried out a call whose reply was lost, which \
-             breaks rule 2; return `Fault::unknown`, or call `allow_unknown_outcomes` on the fake if this call moves no \
-             money, or if a webhook or a job settles it"
+             breaks rule 2; return `Fault::unknown`, or look the call up with the fake's `find`; call \
+             `allow_unknown_outcomes` on the fake if this call moves no money, or if a webhook or a job settles it"
         ))
     }
 

@@ -39,13 +39,13 @@ impl Backoff {
         self.failures.remove(&name(stuck));
     }
 
-    pub(super) fn postpone(&mut self, stuck: &Stuck, grace: Duration) {
+    pub(super) fn postpone(&mut self, stuck: &Stuck, is_early: bool) {
         let last = self.failures.get(&name(stuck));
-        let pause = if stuck.in_doubt && stuck.stuck_for < grace {
-            // An early question must not delay the one after the grace period.
-            (stuck.stuck_for / 2).max(SHORTEST_PAUSE).min(grace.saturating_sub(stuck.stuck_for))
+        let pause = if is_early && stuck.in_doubt {
+            // A client waits, and the provider may show the call a moment later.
+            (stuck.stuck_for / 2).max(SHORTEST_PAUSE)
         } else {
-            last.map_or(FIRST_PAUSE, |failure| (failure.pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE))
+            last.map_or(FIRST_PAUSE, |failure| (failure.pause * 2).min(LONGEST_PAUSE))
         };
         self.failures.insert(name(stuck), Failure { at: Instant::now(), pause });
     }

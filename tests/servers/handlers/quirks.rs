@@ -1,14 +1,14 @@
 //! Handlers that take a provider with a quirk for one that answers at once and for good.
 
 use idem::{
-    Effect, Fault, Idempotency, Operation, Scope,
+    Fault, Idempotency, Operation, Scope,
     engine::EffectName,
     error::ErrorKind,
     testing::{Harness as _, MemoryHarness, Provider, ProviderError, Quirk, Trial},
     worker::{Finding, Worker},
 };
 
-use crate::rig::{A_DAY, Checked, app, end, exhibit, memory, request};
+use crate::rig::{A_DAY, Checked, app, end, exhibit, memory, rejected, request};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Mistake {
@@ -73,8 +73,8 @@ async fn each_quirk_shows_its_mistake() {
 }
 
 #[tokio::test]
-async fn a_void_that_is_an_ordinary_effect_is_followed_by_the_call() {
-    exhibit(memory, "…bank got a call again after its void was sent", async |trial, is_wrong| {
+async fn a_void_that_is_an_ordinary_effect_leaves_the_call_open() {
+    exhibit(memory, "…the work went on while a call was open", async |trial, is_wrong| {
         let bank = trial.provider("bank").with(Quirk::LosesReplies);
         let app = app(trial, &bank, move |mut op: Operation, bank: Provider| async move {
             let mut used = String::new();
@@ -84,14 +84,29 @@ async fn a_void_that_is_an_ordinary_effect_is_followed_by_the_call() {
             });
             match charged.await {
                 Err(error) if error.kind() != ErrorKind::EffectUnknown => return Err(error.into()),
-                Err(_) if is_wrong => {
-                    op.effect("void", Effect::repeatable(), async |_| Ok(bank.void(used).await?)).await?;
-                }
+                Err(_) if is_wrong => op.effect("void", A_DAY, async |_| Ok(bank.void(used).await?)).await?,
                 _ => op.void("charge", async |key| Ok(bank.void(key).await?)).await?,
             }
             end(op, 402).await
         });
         assert_eq!((trial.send(&app, &request("5")).await.status().as_u16(), bank.ledger().len()), (402, 0));
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_void_inside_the_closure_is_followed_by_the_call() {
+    rejected(memory().await, "…bank got a call again after its void was sent", async |trial| {
+        let app = app(trial, &trial.provider("bank").with(Quirk::LosesReplies), async |mut op, bank| {
+            op.effect("charge", A_DAY, async |key| match bank.call(&key, "5").await {
+                Ok(_) => Ok(true),
+                Err(_) => Ok(bank.void(&key).await.map(|()| false)?),
+            })
+            .await?;
+            end(op, 402).await
+        });
+        trial.send(&app, &request("5")).await;
         Ok(())
     })
     .await;

@@ -91,6 +91,19 @@ async fn a_repeatable_effect_and_a_decline_need_no_permission() {
 }
 
 #[tokio::test]
+async fn a_harmless_call_without_a_key_may_be_repeated_until_it_is_answered() {
+    crash_test(memory().await, async |trial| {
+        let app = app(trial, &trial.provider("bank").without_keys().allow_repeats(), async |mut op, bank| {
+            op.effect("charge", A_DAY, async |key| charge(&bank, &key, Then::Repeats).await).await?;
+            end(op, 201).await
+        });
+        assert_eq!(trial.send(&app, &request("{}")).await.status(), 201);
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn only_the_item_of_a_batch_whose_reply_was_lost_has_to_fail() {
     exhibit(memory, "…returned a value", async |trial, is_wrong| {
         let app = app(trial, &trial.provider("bank"), move |mut op, bank| async move {
