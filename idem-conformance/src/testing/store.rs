@@ -320,7 +320,7 @@ impl Probe for Run {
 
     fn went_on(&self, error: String) {
         self.stage.change(|state| {
-            state.blame(format!("the work went on while a call was open, which breaks rule 2: {error}"))
+            state.blame(format!("the work went on while a call was open, which breaks rule 2: {error}"));
         });
     }
 
