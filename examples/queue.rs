@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use idem::{prelude::*, service::Service};
+use idem::prelude::*;
 
 /// How long the broker, or a person who empties a dead-letter queue, may deliver a message again.
 const REDELIVERED_WITHIN: Duration = Duration::from_hours(60 * 24);

@@ -11,7 +11,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use axum::{Extension, Json, Router, body::Body, extract::State, http::Request};
-use idem::{prelude::*, service::Service};
+use idem::prelude::*;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tower::ServiceExt as _;

@@ -1,7 +1,7 @@
 //! The routes, the jobs and the reconciliations of the service.
 
 use axum::{Extension, Router, routing::post};
-use idem::{prelude::*, service::Service};
+use idem::prelude::*;
 
 use super::{
     app::{Account, App},

@@ -1,7 +1,7 @@
 //! The routes, and their registration with the service.
 
 use axum::{Router, middleware::from_fn_with_state, routing::get};
-use idem::{prelude::*, service::Service};
+use idem::prelude::*;
 
 use super::{
     app::App,

@@ -18,7 +18,7 @@ mod shop;
 use std::sync::Arc;
 
 use axum::{Router, middleware::from_fn, routing::post};
-use idem::{prelude::*, service::Service};
+use idem::prelude::*;
 use tower::ServiceExt as _;
 
 use bank::FakeBank;

@@ -17,7 +17,7 @@ mod ticket;
 use std::time::Duration;
 
 use axum::{Extension, Router, body::Body, extract::Path, extract::State, http::Request};
-use idem::{prelude::*, service::Service};
+use idem::prelude::*;
 use serde::{Deserialize, Serialize};
 use tower::ServiceExt as _;
 

@@ -8,7 +8,7 @@ use subscriptions::app::{Account, App};
 use subscriptions::repair::{BOOK_BY_HAND, Left, book_by_hand, overdue, repair};
 use subscriptions::subscription::{Due, create_tables};
 use subscriptions::{Store, provider::MockProvider, wiring::wire};
-use tokio::{net::TcpListener, sync::oneshot, time::Instant, time::timeout_at};
+use tokio::net::TcpListener;
 
 const USAGE: &str =
     "usage: subscriptions-server [overdue | repair | book ID PERIOD VERSION (CHARGE | unpaid)]";
@@ -52,27 +52,10 @@ async fn serve(app: App) -> Result<(), BoxError> {
     let (router, service) = wire(app);
     // This layer stands for your authentication.
     let router = router.layer(Extension(Account("acct_1".to_owned())));
-    #[cfg(unix)]
-    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    #[cfg(windows)]
-    let mut terminate = tokio::signal::windows::ctrl_close()?;
     let listener = TcpListener::bind(setting("LISTEN", "127.0.0.1:3000")).await?;
     println!("listening on {}", listener.local_addr()?);
-
-    let running = service.start();
-    let (stop, stopped) = oneshot::channel::<()>();
-    let server = axum::serve(listener, router).with_graceful_shutdown(async { _ = stopped.await });
-    let server = tokio::spawn(server.into_future());
-
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = tokio::signal::ctrl_c() => {}
-    }
-    drop(stop);
-    let until = Instant::now() + Duration::from_secs(20);
-    _ = timeout_at(until, server).await;
-    running.stop(until - Instant::now()).await;
-    Ok(())
+    let server = |stop| axum::serve(listener, router).with_graceful_shutdown(stop);
+    Ok(service.start().serve(Duration::from_secs(20), server).await?)
 }
 
 /// Fails if there is any renewal, so that a scheduler can alert on the exit code.

@@ -35,18 +35,26 @@ pub struct Running {
     have_ended: Vec<Arc<AtomicBool>>,
     pub(super) engines: Vec<Engine>,
     jobs: Arc<Jobs>,
+    /// A route runs on the threads of its server.
+    pub(super) stops_before_server: bool,
     /// `None` after a plain start.
     pub(super) on_demand: Option<Arc<OnDemand>>,
 }
 
 impl Running {
-    pub(super) fn new(tasks: Vec<worker::Running>, engines: Vec<Engine>, jobs: Jobs) -> Self {
+    pub(super) fn new(
+        tasks: Vec<worker::Running>,
+        engines: Vec<Engine>,
+        jobs: Jobs,
+        stops_before_server: bool,
+    ) -> Self {
         let have_ended = tasks.iter().map(|task| Arc::clone(&task.has_failed)).collect();
         Self {
             tasks: Arc::new(Mutex::new(tasks)),
             have_ended,
             engines,
             jobs: Arc::new(jobs),
+            stops_before_server,
             on_demand: None,
         }
     }
