@@ -102,7 +102,8 @@ impl Shop {
             return Ok(paid.contains(&true));
         }
         if self.shape == Shape::AfterDeposit {
-            op.effect("deposit", KEYED, async |_| Ok(self.book("deposit"))).await?;
+            op.effect("deposit", KEYED, async |_| Ok(true)).await?;
+            self.book("deposit");
         }
         let is_paid = op.effect(name("charge"), self.effect, async |_| self.call("charge")).await?;
         if !is_paid && self.shape == Shape::Fallback {

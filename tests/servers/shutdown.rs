@@ -38,7 +38,6 @@ async fn charge(mut op: Operation, store: &SqliteStore) -> std::result::Result<R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "the process that gets the signals"]
-#[expect(clippy::print_stdout, reason = "the test reads the address")]
 async fn server() -> Result {
     let store = SqliteStore::connect(&env::var("DATABASE")?).await?;
     let engine = Engine::new(store.clone());

@@ -167,7 +167,7 @@ impl<S: Store> Shop<S> {
     }
 
     pub(crate) async fn debits(&self) -> i64 {
-        self.store.numbers("SELECT debits FROM wallet").await[0]
+        self.store.numbers("SELECT debits FROM wallet").await.into_iter().sum()
     }
 
     pub(crate) async fn record(&self) -> Record {
