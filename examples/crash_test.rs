@@ -13,7 +13,11 @@
 
 use std::time::Duration;
 
-use axum::{Extension, Json, Router, extract::State, http::Request};
+use axum::{
+    Extension, Json, Router,
+    extract::State,
+    http::{Request, StatusCode},
+};
 use idem::{
     prelude::*,
     service::Service,
@@ -41,7 +45,7 @@ async fn buy(mut op: Operation, State(app): State<App>, Json(item): Json<String>
 
     let mut tx = app.store.begin(op).await?;
     sqlx::query("INSERT INTO orders VALUES ($1, $2)").bind(&item).bind(&charge).execute(&mut *tx).await?;
-    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(charge))).await?)
 }
 
 /// A server's `main` calls this function too, with its own engine and provider. It also installs a log and

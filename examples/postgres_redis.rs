@@ -15,7 +15,11 @@
 
 use std::{collections::HashSet, env, sync::Arc, time::Duration};
 
-use axum::{Extension, Json, Router, extract::State, http::Request};
+use axum::{
+    Extension, Json, Router,
+    extract::State,
+    http::{Request, StatusCode},
+};
 use idem::{
     prelude::*,
     redis_cache::{Hints, NegativeCache},
@@ -65,7 +69,7 @@ async fn buy(mut op: Operation, State(app): State<App>, Json(order): Json<String
         .bind(&charge)
         .execute(&mut *tx)
         .await?;
-    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(charge))).await?)
 }
 
 /// Stands for the `main` of one server process.

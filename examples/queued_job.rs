@@ -10,7 +10,12 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use axum::{Extension, Json, Router, body::Body, extract::State, http::Request};
+use axum::{
+    Extension, Json, Router,
+    body::Body,
+    extract::State,
+    http::{Request, StatusCode},
+};
 use idem::prelude::*;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
@@ -92,7 +97,7 @@ async fn accept(op: Operation, State(app): State<App>, Json(cents): Json<i64>) -
     let id = Uuid::new_v4().to_string();
     sqlx::query("INSERT INTO payouts VALUES ($1, $2)").bind(&id).bind(cents).execute(&mut *tx).await?;
     tx.emit(PAYOUT.message(&id, Payout { id: id.clone(), cents })?).await?;
-    Ok(tx.complete(StoredResponse::json(202, &id)?).await?.into())
+    Ok(tx.complete((StatusCode::ACCEPTED, Json(id))).await?)
 }
 
 fn wire(engine: Engine, app: App) -> (Router, Service<App>) {

@@ -53,16 +53,15 @@ pub(crate) async fn checkout(
         // Nobody has the address of a page, so nobody can pay.
         book(&mut tx, &order, Outcome::Released).await?;
         return Ok(tx
-            .complete(StoredResponse::json(402, "The provider has refused the order")?)
-            .await?
-            .into());
+            .complete((StatusCode::PAYMENT_REQUIRED, Json("The provider has refused the order")))
+            .await?);
     };
     sqlx::query(SET_SESSION).bind(&order).bind(&page.session).execute(&mut *tx).await?;
     tx.emit(deadline_of(&order, 0)?).await?;
     let response = match page.url {
-        Some(url) => StoredResponse::json(201, &json!({ "order": order, "url": url }))?,
+        Some(url) => (StatusCode::CREATED, Json(json!({ "order": order, "url": url }))),
         // A reconciliation has found the session after its end. The deadline books that.
-        None => StoredResponse::json(410, "The checkout has expired")?,
+        None => (StatusCode::GONE, Json(json!("The checkout has expired"))),
     };
-    Ok(tx.complete(response).await?.into())
+    Ok(tx.complete(response).await?)
 }

@@ -60,7 +60,7 @@ pub(crate) async fn restock(
     let write = |id| repository.restock(id, &new.item, new.units);
     let units = write_once(&mut op, "restock", Effect::repeatable(), repository, write).await?;
     let units = units.map_err(|refusal| refuse(&refusal))?;
-    Ok(op.complete(StoredResponse::json(200, &units)?).await?.into())
+    Ok(op.complete(Json(units)).await?)
 }
 
 async fn charge_by(
@@ -107,7 +107,7 @@ pub(crate) async fn checkout(
 
     let mut tx = app.store.begin(op).await?;
     tx.emit(RECEIPT.message(&order, order.clone())?).await?;
-    Ok(tx.complete(StoredResponse::json(201, &order)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(order))).await?)
 }
 
 pub(crate) async fn refund(
@@ -133,7 +133,7 @@ pub(crate) async fn refund(
     // Under the charge's id, a second partial refund would count as booked already.
     let book = |id| repository.book_refund(id, &refund, &refund_id);
     book_once(&mut op, "book refund", &refund_id, repository, book).await?;
-    Ok(op.complete(StoredResponse::json(201, &refund_id)?).await?.into())
+    Ok(op.complete((StatusCode::CREATED, Json(refund_id))).await?)
 }
 
 pub(crate) async fn pay_invoice(

@@ -16,7 +16,13 @@ mod ticket;
 
 use std::time::Duration;
 
-use axum::{Extension, Router, body::Body, extract::Path, extract::State, http::Request};
+use axum::{
+    Extension, Json, Router,
+    body::Body,
+    extract::Path,
+    extract::State,
+    http::{Request, StatusCode},
+};
 use idem::prelude::*;
 use serde::{Deserialize, Serialize};
 use tower::ServiceExt as _;
@@ -41,7 +47,7 @@ async fn rent(mut op: Operation, State(store): State<SqliteStore>) -> Result<Rep
     let call = async |key: ProviderKey| approved(provider::authorize(&key.hex()).await?, &key);
     match op.effect("authorize", keyed, call).await? {
         Some(auth) => keep_hold(op, &store, &auth).await,
-        None => Ok(op.complete(StoredResponse::json(402, "The card was declined")?).await?.into()),
+        None => Ok(op.complete((StatusCode::PAYMENT_REQUIRED, Json("The card was declined"))).await?),
     }
 }
 

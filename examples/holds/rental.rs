@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
+use axum::{Json, http::StatusCode};
 use idem::{
-    BoxError, Delayed, Effect, Error, JobName, Operation, Problem, Reply, SqliteStore, StoredResponse,
-    engine::ProviderKey,
+    BoxError, Delayed, Effect, Error, JobName, Operation, Problem, Reply, SqliteStore, engine::ProviderKey,
 };
 use uuid::Uuid;
 
@@ -26,7 +26,7 @@ pub(crate) async fn keep_hold(op: Operation, store: &SqliteStore, auth: &str) ->
     // This has to come before the authorisation expires at your provider.
     let deadline = SystemTime::now() + Duration::from_hours(6 * 24);
     tx.emit(RELEASE.message_at(&id, id.clone(), deadline)?).await?;
-    Ok(tx.complete(StoredResponse::json(201, &id)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(id))).await?)
 }
 
 /// Returns the authorisation to the capture or to the release, whichever comes first.
@@ -58,13 +58,13 @@ pub(crate) async fn capture_hold(
     id: String,
 ) -> Result<Reply, Problem> {
     let Some(auth) = take_hold(&mut op, &store, &id, "capture").await? else {
-        return Ok(op.complete(StoredResponse::json(409, "The hold is over")?).await?.into());
+        return Ok(op.complete((StatusCode::CONFLICT, Json("The hold is over"))).await?);
     };
     let keyed = Effect::keyed(Duration::from_hours(6));
     let call = async |key: ProviderKey| Ok(approved(capture(&auth, &key.hex()).await?, &key)?.is_some());
     if op.effect("capture", keyed, call).await? {
-        return Ok(op.complete(StoredResponse::json(201, "The rental is paid")?).await?.into());
+        return Ok(op.complete((StatusCode::CREATED, Json("The rental is paid"))).await?);
     }
     op.effect("release card", Effect::repeatable(), async |_| Ok(release(&auth).await?)).await?;
-    Ok(op.complete(StoredResponse::json(402, "The card was not charged")?).await?.into())
+    Ok(op.complete((StatusCode::PAYMENT_REQUIRED, Json("The card was not charged"))).await?)
 }

@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use axum::http::StatusCode;
-use idem::{
-    Effect, Fault, Operation, Problem, Reply, SqliteStore, StoredResponse, engine::ProviderKey,
-    error::ErrorKind,
-};
+use axum::{Json, http::StatusCode};
+use idem::{Effect, Fault, Operation, Problem, Reply, SqliteStore, engine::ProviderKey, error::ErrorKind};
 
 use super::{
     answer::approved,
@@ -48,7 +45,7 @@ pub(crate) async fn buy_a_ticket(mut op: Operation, store: SqliteStore, show: i6
     if let Ok(Some(id)) = &authorization {
         let call = async |key: ProviderKey| Ok(approved(capture(id, &key.hex()).await?, &key)?.is_some());
         if op.effect("capture", keyed, call).await? {
-            return Ok(op.complete(StoredResponse::json(201, "The seat is yours")?).await?.into());
+            return Ok(op.complete((StatusCode::CREATED, Json("The seat is yours"))).await?);
         }
     }
     // `authorization` holds an error if the void has failed. Release the seat before returning that error, so that
@@ -57,5 +54,5 @@ pub(crate) async fn buy_a_ticket(mut op: Operation, store: SqliteStore, show: i6
     if let Some(id) = authorization? {
         op.effect("release card", Effect::repeatable(), async |_| Ok(release(&id).await?)).await?;
     }
-    Ok(op.complete(StoredResponse::json(402, "The card was not charged")?).await?.into())
+    Ok(op.complete((StatusCode::PAYMENT_REQUIRED, Json("The card was not charged"))).await?)
 }

@@ -2,10 +2,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use axum::{Extension, Json, extract::State};
+use axum::{Extension, Json, extract::State, http::StatusCode};
 use idem::{
-    BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, StoredResponse,
-    outbox::Message, service::Service,
+    BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, outbox::Message,
+    service::Service,
 };
 use tokio::net::TcpListener;
 
@@ -81,5 +81,5 @@ async fn charge(
         .execute(&mut *tx)
         .await?;
     tx.emit(Message::json(CHARGED, &order)?).await?;
-    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(charge))).await?)
 }

@@ -18,8 +18,8 @@ use axum::{
 };
 use futures_util::stream;
 use idem::{
-    Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, StoredResponse, admin::Admin,
-    engine::EffectName, service::Service, worker::Finding,
+    Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, admin::Admin, engine::EffectName,
+    service::Service, worker::Finding,
 };
 use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
 
@@ -150,7 +150,7 @@ async fn charge(
         if is_unanswered { Err(idem::Fault::unknown("the provider has not replied")) } else { Ok(()) }
     };
     op.effect(CHARGE.reference(&reference), Effect::at_most_once(), call).await?;
-    Ok(op.complete(StoredResponse::new(201, format!("charged {reference}"))?).await?.into())
+    Ok(op.complete((StatusCode::CREATED, format!("charged {reference}"))).await?)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a shop that is late")]

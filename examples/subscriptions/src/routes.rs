@@ -83,7 +83,7 @@ pub async fn subscribe(
         return Err(Problem::new(StatusCode::CONFLICT, "The account has a subscription"));
     };
     tx.emit(renewal_at(&due, now)?).await?;
-    Ok(tx.complete(StoredResponse::json(201, &json!({ "id": id }))?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(json!({ "id": id })))).await?)
 }
 
 /// Pauses the subscription. It works during a charge too, so a customer can leave in an outage. Without a
@@ -108,7 +108,7 @@ pub async fn pause(
         return Err(Problem::new(StatusCode::CONFLICT, "The subscription was revived meanwhile"));
     };
     let paused = json!({ "active": false, "period": period, "version": version });
-    Ok(tx.complete(StoredResponse::json(200, &paused)?).await?.into())
+    Ok(tx.complete(Json(paused)).await?)
 }
 
 /// The new version and its job are committed together. After any failure, the old job still counts.
@@ -136,7 +136,7 @@ pub async fn change(
     };
     tx.emit(renewal).await?;
     let changed = json!({ "period": period, "version": version });
-    Ok(tx.complete(StoredResponse::json(200, &changed)?).await?.into())
+    Ok(tx.complete(Json(changed)).await?)
 }
 
 fn no_subscription() -> Problem {

@@ -19,13 +19,13 @@ use crate::{
 /// [`finisher`](crate::Idempotency::finisher). Otherwise nothing finishes a request whose client has left.
 ///
 /// ```
-/// use axum::{Router, routing::post};
+/// use axum::{Json, Router, http::StatusCode, routing::post};
 /// use idem_core::StoredResponse;
 /// use idem_http::{Idempotency, OperationSlot, Problem, Reply};
 ///
 /// async fn note(op: OperationSlot, text: String) -> Result<Reply, Problem> {
 ///     let op = op.take()?;
-///     Ok(op.complete(StoredResponse::json(201, &text)?).await?.into())
+///     Ok(op.complete((StatusCode::CREATED, Json(text))).await?)
 /// }
 ///
 /// fn routes(idem: &Idempotency) -> Router {

@@ -65,7 +65,11 @@ pub(crate) fn executed<B: From<Bytes>>(
             });
         }
         for (name, value) in inner.headers.iter().filter(|(name, _)| !FRAMING.contains(&name.as_str())) {
-            if stored.headers().iter().any(|(stored, _)| name == stored.as_str()) {
+            if value.is_sensitive() && !is_committed(stored, name, Some(value)) {
+                response.headers_mut().append(name, value.clone());
+                continue;
+            }
+            if is_committed(stored, name, None) {
                 continue; // The committed value takes precedence.
             }
             if is_stored(name.as_str(), &settings.replayed_headers) {
@@ -82,6 +86,12 @@ pub(crate) fn executed<B: From<Bytes>>(
         *response.extensions_mut() = inner.extensions;
     }
     Ok(with_replay_header(response, "false"))
+}
+
+/// Returns whether the stored response has this header, with this value or with any.
+fn is_committed(stored: &StoredResponse, name: &HeaderName, value: Option<&HeaderValue>) -> bool {
+    let mut lines = stored.headers().iter();
+    lines.any(|line| name == line.0.as_str() && value.is_none_or(|value| value.as_bytes() == line.1))
 }
 
 /// Returns the body of one of idem's stored problems, with the member `message` that each of its problems has.

@@ -1,7 +1,7 @@
 //! The repository that the documentation of `idem::engine::data_layer` quotes.
 
 use async_trait::async_trait;
-use axum::{extract::State, http::StatusCode};
+use axum::{Json, extract::State, http::StatusCode};
 use idem::{
     engine::data_layer::{DataLayer, DoneRow, WriteId, Written, write_once},
     error::Invalid,
@@ -76,5 +76,5 @@ impl DataLayer for Stock {
 pub(crate) async fn take(mut op: Operation, State(stock): State<Stock>) -> Result<Reply, Problem> {
     let taken = write_once(&mut op, "take", Effect::repeatable(), &stock, |id| stock.take_unit(id)).await?;
     let left = taken.map_err(|_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "No unit was taken"))?;
-    Ok(op.complete(StoredResponse::json(200, &left)?).await?.into())
+    Ok(op.complete(Json(left)).await?)
 }

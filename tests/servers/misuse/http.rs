@@ -1,7 +1,7 @@
 //! The settings need the owner of the keys. Each handler needs the wrapper for its kind. A handler that promises a `Reply` must
 //! commit one.
 
-use axum::{Router, routing::post};
+use axum::{Json, Router, http::StatusCode, routing::post};
 use idem::{Engine, Idempotency, Operation, Problem, Reply, Scope, StoredResponse};
 
 pub(crate) fn derives_a_scope_from_the_request(engine: Engine) -> Idempotency {
@@ -25,6 +25,34 @@ async fn charge(op: Operation, order: String) -> Result<Reply, Problem> {
     return Ok("charged".into()); //~ E0277
     #[cfg(not(misuse))]
     Ok(op.complete(StoredResponse::new(201, order)?).await?.into())
+}
+
+async fn completes_with_its_own_body(op: Operation) -> Result<Reply<Json<u32>>, Problem> {
+    #[cfg(misuse)]
+    return Ok(op.complete(Json("seven")).await?); //~ E0277
+    #[cfg(not(misuse))]
+    Ok(op.complete((StatusCode::CREATED, Json(7))).await?)
+}
+
+async fn completes_with_a_response(op: Operation) -> Result<Reply, Problem> {
+    #[cfg(misuse)]
+    return Ok(op.complete((201, Json(7))).await?); //~ E0277
+    #[cfg(not(misuse))]
+    Ok(op.complete((StatusCode::CREATED, Json(7))).await?)
+}
+
+async fn completes_with_json(op: Operation) -> Result<Reply, Problem> {
+    #[cfg(misuse)]
+    return Ok(op.complete(serde_json::json!(7)).await?); //~ E0277
+    #[cfg(not(misuse))]
+    Ok(op.complete(Json(serde_json::json!(7))).await?)
+}
+
+async fn converts_only_a_stored_response(op: Operation) -> Result<Reply, Problem> {
+    #[cfg(misuse)]
+    return Ok(op.complete(StoredResponse::json(201, &7)?).await?); //~ E0277
+    #[cfg(not(misuse))]
+    Ok(op.complete(StoredResponse::json(201, &7)?).await?.into())
 }
 
 pub(crate) fn wraps_each_handler_by_its_kind(idem: &Idempotency) -> Router {

@@ -57,6 +57,8 @@ fn the_compiler_names_the_correction_of_a_mistake_in_a_service() {
     for correction in [
         "JobName::new(…).longest_delay(…)",
         "this is no wrapped handler for a service",
+        "ends with `Ok(tx.complete((StatusCode::CREATED, Json(body))).await?)`",
+        "take `OriginalUri` in place of `Uri` or `NestedPath`",
         "a message does nothing until a transaction emits it: `tx.emit(message).await?`",
     ] {
         assert!(said.contains(correction), "{correction}");

@@ -145,7 +145,7 @@ async fn charge(
 
     let mut tx = shop.store.begin(op).await?;
     tx.emit(Message::json("order.charged", &charge)?).await?;
-    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(charge))).await?)
 }
 
 pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {

@@ -1,10 +1,9 @@
 //! axum and SeaORM, with an OpenAPI document from utoipa-axum.
 
-use axum::{Extension, Json, body::Body, extract::State, handler::Handler as _, routing::get};
-use idem::{
-    BoxError, Idempotency, Problem, Reply, StoredResponse, http::OperationSlot, outbox::Message,
-    service::Service,
+use axum::{
+    Extension, Json, body::Body, extract::State, handler::Handler as _, http::StatusCode, routing::get,
 };
+use idem::{BoxError, Idempotency, Problem, Reply, http::OperationSlot, outbox::Message, service::Service};
 use sea_orm::{ActiveModelTrait as _, Database, DatabaseConnection, NotSet, Set};
 use stacks::drivers::sea_orm::SeaOrm;
 use tokio::net::TcpListener;
@@ -50,7 +49,7 @@ async fn charge(
     let mut tx = shop.store.begin_with(SeaOrm::begin(&db), op).await?;
     order::ActiveModel { id: NotSet, item: Set(item), charge: Set(charge.clone()) }.insert(&tx.0).await?;
     tx.emit(Message::json("order.charged", &charge)?).await?;
-    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(charge))).await?)
 }
 
 pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {

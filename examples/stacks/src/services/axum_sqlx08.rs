@@ -3,12 +3,12 @@
 use axum::{
     Extension, Json,
     extract::{Request, State},
+    http::StatusCode,
     middleware::{self, Next},
     response::Response,
 };
 use idem::{
-    BoxError, Idempotency, Operation, Problem, Reply, StoredResponse, outbox::Message, service::Service,
-    trace::TraceContext,
+    BoxError, Idempotency, Operation, Problem, Reply, outbox::Message, service::Service, trace::TraceContext,
 };
 use sqlx::PgPool;
 use stacks::drivers::sqlx08::Sqlx08;
@@ -28,7 +28,7 @@ async fn charge(
     let insert = sqlx::query("INSERT INTO orders (item, charge) VALUES ($1, $2)");
     insert.bind(&item).bind(&charge).execute(&mut *tx.0).await?;
     tx.emit(Message::json("order.charged", &charge)?).await?;
-    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(charge))).await?)
 }
 
 /// Continues the client's trace. A traced service has such a middleware already.

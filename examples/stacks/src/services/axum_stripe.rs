@@ -14,8 +14,7 @@ use axum::{
     routing::{get, post},
 };
 use idem::{
-    BoxError, Idempotency, Operation, PostgresStore, Problem, Reply, StoredResponse, outbox::Message,
-    service::Service,
+    BoxError, Idempotency, Operation, PostgresStore, Problem, Reply, outbox::Message, service::Service,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -71,7 +70,7 @@ async fn pay(mut op: Operation, State(app): State<App>, Json(order): Json<Order>
     insert.bind(ACCOUNT.0.to_string()).bind(&order.order).bind(order.cents).execute(&mut *tx).await?;
     let status = book(&mut tx, &intent).await?;
     tx.emit(message("payment", &intent.id, &status)?).await?;
-    Ok(tx.complete(response(&intent.id, &status)?).await?.into())
+    Ok(tx.complete(response(&intent.id, &status)).await?)
 }
 
 async fn refund(
@@ -91,7 +90,7 @@ async fn refund(
     insert.bind(&refund.id).bind(&payment).bind(cents).execute(&mut *tx).await?;
     let status = book(&mut tx, &refund).await?;
     tx.emit(message("refund", &refund.id, &status)?).await?;
-    Ok(tx.complete(response(&refund.id, &status)?).await?.into())
+    Ok(tx.complete(response(&refund.id, &status)).await?)
 }
 
 /// The present status. The client secret is only here, so that no stored response has it.
@@ -170,18 +169,17 @@ fn message(kind: &str, id: &str, status: &str) -> Result<Message, Problem> {
     Ok(Message::json(format!("{kind}.{status}"), &id)?.ordered_by(id)?)
 }
 
-#[expect(clippy::result_large_err, reason = "the handlers return it anyway")]
-fn response(id: &str, status: &str) -> Result<StoredResponse, Problem> {
+fn response(id: &str, status: &str) -> (StatusCode, Json<serde_json::Value>) {
     let code = match status {
-        "succeeded" => 201,
-        "pending" | "requires_action" => 202,
-        _ => 402,
+        "succeeded" => StatusCode::CREATED,
+        "pending" | "requires_action" => StatusCode::ACCEPTED,
+        _ => StatusCode::PAYMENT_REQUIRED,
     };
-    Ok(StoredResponse::json(code, &json!({ "id": id, "status": status }))?)
+    (code, Json(json!({ "id": id, "status": status })))
 }
 
 async fn refuse(op: Operation, code: Option<String>) -> Result<Reply, Problem> {
-    Ok(op.complete(StoredResponse::json(422, &json!({ "refused": code }))?).await?.into())
+    Ok(op.complete((StatusCode::UNPROCESSABLE_ENTITY, Json(json!({ "refused": code })))).await?)
 }
 
 fn unavailable(error: BoxError) -> Problem {

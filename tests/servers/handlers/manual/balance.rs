@@ -25,7 +25,7 @@ async fn set_date(op: Operation, store: SqliteStore, seen: Due, date: SystemTime
     let due = due.ok_or(Problem::new(StatusCode::CONFLICT, "The booking has changed"))?;
     let job = BALANCE.message_at(&due, due.clone(), date);
     tx.emit(job.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, "The date is too far away"))?).await?;
-    Ok(tx.complete(StoredResponse::json(200, &due)?).await?.into())
+    Ok(tx.complete(Json(due)).await?)
 }
 
 async fn charge_balance(mut op: Operation, store: SqliteStore, (id, version): Due) -> Result<(), BoxError> {

@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, time::Duration};
 
-use axum::{Extension, Json, Router, routing::post};
+use axum::{Extension, Json, Router, http::StatusCode, routing::post};
 use idem::{
     Effect, Idempotency, Operation, Problem, Reply, StoredResponse,
     engine::EffectName,

@@ -1,6 +1,6 @@
 //! The handler of the guide on jobs. The guide's schedule has its tests in `examples/subscriptions`.
 
-use axum::{Json, Router, extract::State};
+use axum::{Json, Router, extract::State, http::StatusCode};
 use idem::{
     prelude::*,
     service::Service,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::{Json, Router, extract::State};
+use axum::{Json, Router, extract::State, http::StatusCode};
 use idem::{
     prelude::*,
     service::Service,
@@ -36,7 +36,7 @@ async fn charge(
     let mut tx = store.begin(op).await?;
     sqlx::query("INSERT INTO orders VALUES ($1, $2)").bind(&item).bind(&charge).execute(&mut *tx).await?;
     tx.emit(RECEIPT.message(&charge, charge.clone())?).await?;
-    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    Ok(tx.complete((StatusCode::CREATED, Json(charge))).await?)
 }
 
 fn wire(trial: &Trial<SqliteHarness>) -> (Router, Service<SqliteStore>) {

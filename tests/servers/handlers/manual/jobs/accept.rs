@@ -5,5 +5,5 @@ async fn accept(op: Operation, State(store): State<SqliteStore>, Json(cents): Js
     let id = Uuid::new_v4().to_string();
     sqlx::query("INSERT INTO payouts (id, cents) VALUES ($1, $2)").bind(&id).bind(cents).execute(&mut *tx).await?;
     tx.emit(PAYOUT.message(&id, cents)?).await?; // the key and the input, as for `run`
-    Ok(tx.complete(StoredResponse::json(202, &id)?).await?.into())
+    Ok(tx.complete((StatusCode::ACCEPTED, Json(id))).await?)
 }

@@ -14,5 +14,5 @@ async fn charge(
         .write_set(op)
         .execute(sqlx::query("INSERT INTO orders (item, charge) VALUES ($1, $2)").bind(&item).bind(&charge))
         .emit(Message::json("order.placed", &item)?);
-    Ok(writes.complete(StoredResponse::json(201, &charge)?).await?.into())
+    Ok(writes.complete((StatusCode::CREATED, Json(charge))).await?)
 }
