@@ -36,8 +36,8 @@ impl Engine {
         let (first, name) = self.wiring.account.get_or_init(|| (TypeId::of::<A>(), type_name::<A>()));
         assert!(
             *first == TypeId::of::<A>(),
-            "`{name}` and `{}` would share the keys and responses of equal ids. In a new service, use one enum \
-             for both. In a live one, keep the text of each scope, with `Idempotency::recommended` and `restore`, \
+            "`{name}` and `{}` would share the keys and responses of equal ids. In a new service, use one type \
+             for both, such as `struct Account(Kind, String)`. In a live one, keep the text of each scope, with `Idempotency::recommended` and `restore`, \
              since a changed scope pays open keys again. While ids can be equal, remove the status and cancel \
              routes. Give the two kinds different texts once no retry can come",
             type_name::<A>()

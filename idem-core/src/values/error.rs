@@ -279,11 +279,18 @@ impl From<Invalid> for Error {
 /// ```
 /// use idem_core::{Error, Scope, outbox::Message};
 ///
-/// struct AppError(Error);
+/// #[derive(Debug, thiserror::Error)]
+/// enum AppError {
+///     #[error("You have too few credits")]
+///     NoCredits,
+///     #[error(transparent)]
+///     Idem(Error),
+/// }
 ///
 /// impl From<Error> for AppError {
 ///     fn from(error: Error) -> Self {
-///         Self(error)
+///         // If a step has failed with `NoCredits`, we get it back.
+///         error.downcast().unwrap_or_else(Self::Idem)
 ///     }
 /// }
 /// idem_core::convert_errors!(AppError);
@@ -291,7 +298,7 @@ impl From<Invalid> for Error {
 /// fn event(account: &str) -> Result<Message, AppError> {
 ///     Ok(Message::json("account.closed", Scope::new(account)?.as_str())?)
 /// }
-/// assert!(event("").is_err_and(|error| error.0.to_string().starts_with("scope must be")));
+/// assert!(event("").is_err_and(|error| error.to_string().starts_with("scope must be")));
 /// ```
 ///
 #[doc = include_str!("convert_errors.md")]

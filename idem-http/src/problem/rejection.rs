@@ -34,22 +34,8 @@ pub(crate) fn pause_after_runs(runs: u64) -> Duration {
 /// never has the header `Idempotent-Replayed`. Each cause has a stable type URI: `urn:idem:problem:` and
 /// [`Rejection::name`].
 ///
-/// Such a layer can give a rejection the format of your application. Keep the status and `Retry-After`, by which
-/// clients decide whether to retry:
-///
-/// ```
-/// use axum::{Json, Router, middleware::map_response, response::{IntoResponse, Response}};
-/// use idem_http::Rejection;
-///
-/// async fn in_our_format(response: Response) -> Response {
-///     let Some(rejection) = response.extensions().get::<Rejection>() else { return response };
-///     let body = Json(serde_json::json!({ "code": rejection.name() }));
-///     let (mut head, _) = response.into_parts();
-///     head.headers.remove("content-length");
-///     (head, body).into_response()
-/// }
-/// let router: Router = Router::new().layer(map_response(in_our_format));
-/// ```
+/// A layer that gives problems the format of your application should read that URI from the body, since `cancelled`,
+/// `expired`, `response-not-kept` and `internal-error` have no rejection. `examples/own_errors.rs` has such a layer.
 ///
 /// **Source:** draft-ietf-httpapi-idempotency-key-header, section 2.7; RFC 9457.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
