@@ -209,5 +209,7 @@ impl<E: Send + 'static> Unclaimed<E> {
 }
 
 pub(super) fn full() -> Error {
-    Error::new(ErrorKind::Unavailable, "the engine is at its limit, in all or for this scope; nothing ran")
+    let message = "the engine is at its limit, which is `max_running` in all and `max_running_per_scope` for one \
+        scope; nothing ran";
+    Error::new(ErrorKind::Unavailable, message)
 }
