@@ -14,6 +14,7 @@ use axum::{
     Extension, Json, Router,
     body::{Body, BodyDataStream, to_bytes},
     extract::{Request, State},
+    http::StatusCode,
     middleware::{Next, from_fn},
     response::{
         IntoResponse,
@@ -31,18 +32,24 @@ use tower::ServiceExt as _;
 #[derive(Clone)]
 struct Progress(mpsc::UnboundedSender<Event>);
 
-async fn stream_progress(mut request: Request, next: Next) -> impl IntoResponse {
+async fn stream_progress(mut request: Request, next: Next) -> Result<impl IntoResponse, StatusCode> {
+    // In another task, an aborted upload without a length would look complete.
+    request.headers().get("content-length").ok_or(StatusCode::LENGTH_REQUIRED)?;
     let (sender, mut events) = mpsc::unbounded_channel();
     request.extensions_mut().insert(Progress(sender.clone()));
     tokio::spawn(async move {
         let (head, body) = next.run(request).await.into_parts();
         let Ok(body) = to_bytes(body, usize::MAX).await else { return };
-        let retry_after = head.headers.get("retry-after").and_then(|it| it.to_str().ok());
-        let body = String::from_utf8_lossy(&body);
-        let end = json!({ "status": head.status.as_u16(), "retry_after": retry_after, "body": body });
+        let header = |name| head.headers.get(name).and_then(|it| it.to_str().ok());
+        let end = json!({
+            "status": head.status.as_u16(),
+            "is_final": header("idempotent-replayed").is_some(),
+            "retry_after": header("retry-after"),
+            "body": String::from_utf8_lossy(&body),
+        });
         _ = sender.send(Event::default().event("end").data(end.to_string()));
     });
-    Sse::new(stream::poll_fn(move |context| events.poll_recv(context)).map(Ok::<_, Infallible>))
+    Ok(Sse::new(stream::poll_fn(move |context| events.poll_recv(context)).map(Ok::<_, Infallible>)))
 }
 
 /// It holds only the account's stable id, since its whole value is the scope.
@@ -101,7 +108,8 @@ fn wire(app: App) -> (Router, Service<App>) {
 }
 
 async fn send(router: &Router) -> Result<BodyDataStream, BoxError> {
-    let request = Request::post("/texts").header("idempotency-key", "k1").body(Body::empty())?;
+    let request = Request::post("/texts").header("idempotency-key", "k1");
+    let request = request.header("content-length", 0).body(Body::empty())?;
     Ok(router.clone().oneshot(request).await?.into_body().into_data_stream())
 }
 
@@ -129,7 +137,7 @@ async fn main() -> Result<(), BoxError> {
 
     let end = loop {
         let end = next_event(&mut send(&router).await?).await?;
-        if !end.contains(r#""status":409"#) {
+        if end.contains(r#""is_final":true"#) {
             break end;
         }
     };

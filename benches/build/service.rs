@@ -46,7 +46,7 @@ async fn charge_cardNN(order: &OrderNN, key: &str) -> std::io::Result<ChargeNN> 
 const RECEIPT: &str = "#[derive(Serialize, Deserialize)] struct ReceiptNN { chargeNN: String }";
 
 const WITH_IDEM: Parts = Parts {
-    head: "use idem::{prelude::*, service::Service}; type Store = SqliteStore;",
+    head: "use idem::prelude::*; type Store = SqliteStore;",
     handler: r#"
 async fn routeNN(mut op: Operation, store: State<Store>, Json(order): Json<OrderNN>) -> Result<Reply, Problem> {
     EDIT STEP
@@ -55,7 +55,7 @@ async fn routeNN(mut op: Operation, store: State<Store>, Json(order): Json<Order
     let mut tx = store.begin(op).await?;
     sqlx::query("INSERT INTO ordersNN VALUES ($1, $2)").bind(&order.item).bind(&charge.id).execute(&mut *tx).await?;
     EMIT
-    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    COMPLETE
 }"#,
     step: r#"
     let held: u64 = store.step(&mut op, "reserve", async |tx| {
@@ -195,6 +195,10 @@ impl Service {
             (Framework::Actix, true) => ACTIX_WITH_IDEM,
             (Framework::Actix, false) => ACTIX_PLAIN,
         };
+        let complete = match self.framework {
+            Framework::Axum => "Ok(tx.complete((axum::http::StatusCode::CREATED, Json(charge))).await?)",
+            Framework::Actix => "Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())",
+        };
         let edit = format!("std::hint::black_box(\"version {version}\");");
         let mut items = format!("{HEAD}{}", parts.head);
         let mut routes = String::new();
@@ -206,6 +210,7 @@ impl Service {
             let handler = parts.handler.replace("EDIT", if route == 0 { &edit } else { "" });
             let handler = handler.replace("STEP", if has_step { parts.step } else { "" });
             let handler = handler.replace("EMIT", if has_job { parts.emit } else { "" });
+            let handler = handler.replace("COMPLETE", complete);
             items.extend([TYPES, &handler].map(numbered));
             routes += &numbered(main.add_route);
             if has_job {

@@ -20,6 +20,7 @@ use tokio::{
 
 /// So long that no test ends by this limit.
 const WITHIN: Duration = Duration::from_hours(1);
+const LATE: JobName<()> = JobName::new("late");
 const LISTENING: &str = "listening on ";
 const FRAMEWORKS: [&str; 2] = ["axum", "actix-web"];
 const REQUEST: &[u8] =
@@ -42,6 +43,9 @@ async fn server() -> Result {
     let store = SqliteStore::connect(&env::var("DATABASE")?).await?;
     let engine = Engine::new(store.clone());
     let mut service = Service::new(&engine, &store, store.clone());
+    service.job(LATE, async |_, store: SqliteStore, ()| {
+        Ok(sqlx::query("INSERT INTO orders VALUES (0)").execute(store.pool()).await.map(drop)?)
+    });
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     println!("{LISTENING}{}", listener.local_addr()?);
     if env::var("FRAMEWORK")? == "axum" {
@@ -143,11 +147,29 @@ async fn the_charge_of_a_client_that_has_hung_up_is_booked_too() -> Result {
 }
 
 #[tokio::test]
+async fn no_job_begins_after_the_signal() -> Result {
+    let (mut server, _client) = Charging::start("axum").await?;
+    server.signal("TERM").await?;
+    let store = server.harness.sqlite();
+    let mut tx = store.pool().begin().await?;
+    store.outbox().add(&mut tx, LATE.message(1, ())?).await?;
+    store.commit(tx).await?;
+    // A relay that still ran would find the job meanwhile, and add an order.
+    sleep(Duration::from_secs(3)).await;
+    server.call.write_u8(7).await?;
+    assert_eq!(server.orders_at_exit().await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_second_signal_ends_the_wait() -> Result {
     for framework in FRAMEWORKS {
-        let (server, _client) = Charging::start(framework).await?;
-        server.signal("TERM").await?;
-        server.signal("TERM").await?;
+        let (mut server, _client) = Charging::start(framework).await?;
+        // A signal that follows at once counts as a copy.
+        while server.process.try_wait()?.is_none() {
+            server.signal("TERM").await?;
+            sleep(Duration::from_millis(200)).await;
+        }
         assert_eq!(server.orders_at_exit().await?, 0, "{framework}");
     }
     Ok(())

@@ -141,6 +141,13 @@ impl Running {
     pub async fn stop(self, within: Duration) -> usize {
         let within = within.min(MAX_SPAN);
         let began = Instant::now();
+        self.stop_tasks(within).await;
+        let left = within.saturating_sub(began.elapsed());
+        join_all(self.engines.iter().map(|engine| engine.drain(left))).await.into_iter().sum()
+    }
+
+    /// Stops the worker and the relay. Requests go on.
+    pub(super) async fn stop_tasks(&self, within: Duration) {
         for has_ended in &self.have_ended {
             has_ended.store(true, Ordering::Relaxed);
         }
@@ -149,7 +156,5 @@ impl Running {
         }
         let tasks = mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         join_all(tasks.into_iter().map(|task| task.stop(within))).await;
-        let left = within.saturating_sub(began.elapsed());
-        join_all(self.engines.iter().map(|engine| engine.drain(left))).await.into_iter().sum()
     }
 }

@@ -77,6 +77,14 @@ async fn an_account_that_its_scope_does_not_give_back_is_refused_before_the_clai
     assert!(abandon(Some(Named { id: 7 })).await.0.has_claim("7").await);
 }
 
+#[test]
+#[should_panic(expected = "use one type for both, such as `struct Account(Kind, String)`")]
+fn a_second_type_of_account_is_told_to_add_a_kind() {
+    let engine = idem::Engine::new(idem::MemoryStore::new());
+    _ = Idempotency::for_account::<u64>(engine.clone());
+    _ = Idempotency::for_account::<String>(engine);
+}
+
 #[tokio::test]
 async fn a_kind_keeps_two_types_of_accounts_with_one_id_apart() {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -50,9 +50,28 @@ async fn completes_with_json(op: Operation) -> Result<Reply, Problem> {
 
 async fn converts_only_a_stored_response(op: Operation) -> Result<Reply, Problem> {
     #[cfg(misuse)]
-    return Ok(op.complete(StoredResponse::json(201, &7)?).await?); //~ E0277
+    return Ok(op.complete(StoredResponse::json(201, &7)?).await?); //~ E0308
     #[cfg(not(misuse))]
     Ok(op.complete(StoredResponse::json(201, &7)?).await?.into())
+}
+
+/// The future of such a handler is `Send` only if `complete` says so itself.
+pub(crate) fn completes_with_a_literal(idem: &Idempotency) -> Router {
+    const SOLD_OUT: (StatusCode, &str) = (StatusCode::GONE, "Sold out");
+    async fn refuse(op: Operation, way: String) -> Result<Reply, Problem> {
+        let (sqlite, postgres): (idem::SqliteStore, idem::PostgresStore) = stores();
+        Ok(match way.len() {
+            0 => op.complete(SOLD_OUT).await?,
+            1 => sqlite.begin(op).await?.complete(SOLD_OUT).await?,
+            2 => sqlite.write_set(op).complete(SOLD_OUT).await?,
+            3 => postgres.begin(op).await?.complete(SOLD_OUT).await?,
+            _ => postgres.write_set(op).complete(SOLD_OUT).await?,
+        })
+    }
+    fn stores() -> (idem::SqliteStore, idem::PostgresStore) {
+        panic!("compiled, never run")
+    }
+    Router::new().route("/", post(idem.resumable(refuse)))
 }
 
 pub(crate) fn wraps_each_handler_by_its_kind(idem: &Idempotency) -> Router {
