@@ -80,7 +80,7 @@ async fn an_account_that_its_scope_does_not_give_back_is_refused_before_the_clai
 #[test]
 #[should_panic(expected = "use one type for both, such as `struct Account(Kind, String)`")]
 fn a_second_type_of_account_is_told_to_add_a_kind() {
-    let engine = idem::Engine::new(idem::MemoryStore::new());
+    let engine = Engine::new(MemoryStore::new());
     _ = Idempotency::for_account::<u64>(engine.clone());
     _ = Idempotency::for_account::<String>(engine);
 }
