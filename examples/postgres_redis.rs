@@ -11,7 +11,7 @@
 //!     cargo run --example postgres_redis --features postgres,redis-cache
 //! ```
 
-#![expect(clippy::print_stdout, reason = "it shows what happens")]
+#![allow(clippy::print_stdout, reason = "it shows what happens")]
 
 use std::{collections::HashSet, env, sync::Arc, time::Duration};
 

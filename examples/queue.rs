@@ -79,7 +79,7 @@ async fn consume(payout: &Job<u64, ()>, message: Delivery) -> Verdict {
         Err(JobError::Retry(_)) if message.number < MOST_DELIVERIES => Verdict::Later,
         Err(_) => Verdict::DeadLetter,
     };
-    let why = outcome.err().map(|error| format!(", since {error}")).unwrap_or_default();
+    let why = outcome.err().map_or_default(|error| format!(", since {error}"));
     println!("{:?} with {}: {verdict:?}{why}", message.id, message.cents);
     verdict
 }

@@ -16,6 +16,7 @@ pub(crate) struct User {
     is_staff: bool,
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "a real one looks the session up")]
 impl FromRequestParts<App> for User {
     type Rejection = StatusCode;
 

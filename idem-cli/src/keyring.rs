@@ -72,7 +72,7 @@ fn refuses(keyring: &Keyring, id: Option<&String>) -> bool {
 
 /// Has a row for each key that is in use, and then for the keyring's other keys.
 fn table_of_keys(used: &[Usage], keyring: Option<&Keyring>) -> String {
-    let ids = keyring.map(Keyring::key_ids).unwrap_or_default();
+    let ids = keyring.map_or_default(Keyring::key_ids);
     let row = |id: Option<&String>, counts: [u64; 3]| {
         let role = match (keyring, id) {
             (None, _) => "-",

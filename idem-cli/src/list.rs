@@ -55,7 +55,7 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
             exit::DONE,
         ));
     }
-    let more = next.map(|cursor| format!("For older ones, add --cursor {cursor}\n")).unwrap_or_default();
+    let more = next.map_or_default(|cursor| format!("For older ones, add --cursor {cursor}\n"));
     Ok((table_of(&lines) + &more, exit::DONE))
 }
 

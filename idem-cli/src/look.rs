@@ -135,7 +135,7 @@ pub(crate) async fn log(desk: &Desk, arguments: arguments::Log, json: bool) -> O
     if json {
         return json_lines(&log.lines);
     }
-    let more = log.next.map(|cursor| format!("For older ones, add --cursor {cursor}\n")).unwrap_or_default();
+    let more = log.next.map_or_default(|cursor| format!("For older ones, add --cursor {cursor}\n"));
     if log.lines.is_empty() && more.is_empty() {
         let text = if is_filtered { "No entry matches.\n" } else { "The log is empty.\n" };
         return Ok((text.to_owned(), exit::DONE));

@@ -81,7 +81,7 @@ async fn act(
 ) -> Output {
     let warning =
         if matches!(action, Action::Retry) { LetterGroup::retry_warning(groups) } else { String::new() };
-    let warning = warning.strip_prefix(". ").map(|it| format!("{it}.\n")).unwrap_or_default();
+    let warning = warning.strip_prefix(". ").map_or_default(|it| format!("{it}.\n"));
     let (verb, done) = match action {
         Action::Retry => ("Send again", "will be sent again"),
         Action::Discard => ("Delete for good", "deleted"),

@@ -73,7 +73,7 @@ fn warnings(checked: &Checked) -> String {
 
 fn shards(distribution: Option<Distribution>) -> String {
     let column = distribution.map(|by| format!("{by:?}").to_lowercase());
-    column.map(|column| format!("Citus distributes the keys by {column}.\n")).unwrap_or_default()
+    column.map_or_default(|column| format!("Citus distributes the keys by {column}.\n"))
 }
 
 pub(crate) async fn migrate(

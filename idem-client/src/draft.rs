@@ -129,7 +129,7 @@ impl Draft {
     /// Refuses a request that cannot be sent or must not be stored.
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         let scheme = self.uri.scheme_str().unwrap_or_default();
-        let host = self.uri.authority().map(http::uri::Authority::as_str).unwrap_or_default();
+        let host = self.uri.authority().map_or_default(http::uri::Authority::as_str);
         if !matches!(scheme, "http" | "https") || host.is_empty() {
             return Err(Invalid::new("draft uri", "absolute, with http or https and a host"));
         }

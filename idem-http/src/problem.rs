@@ -76,7 +76,8 @@ pub struct Problem {
     title: Cow<'static, str>,
     detail: Option<Cow<'static, str>>,
     retry_after: Option<Duration>,
-    rejection: Option<Rejection>,
+    /// Boxed, so that clippy does not call the error of each handler too large.
+    rejection: Option<Box<Rejection>>,
     frees_key: bool,
 }
 
@@ -180,7 +181,7 @@ impl Problem {
 
     /// Returns the problem as a response.
     pub fn response<B: From<Bytes>>(&self) -> Response<B> {
-        let kind = match &self.rejection {
+        let kind = match self.rejection.as_deref() {
             Some(Rejection::Mismatch) => "idempotency_error",
             _ if self.status.is_server_error() => "api_error",
             _ => "invalid_request_error",
@@ -204,7 +205,7 @@ impl Problem {
         if self.frees_key {
             EndingOverride::of(&mut response).leaves_key_free = true;
         }
-        if let Some(rejection) = &self.rejection {
+        if let Some(rejection) = self.rejection.as_deref() {
             // A rejection never ends the operation of the handler that returns it.
             let ending = if *rejection == Rejection::NotDone { Ending::NotDone } else { Ending::Unfinished };
             response.extensions_mut().insert(rejection.clone());

@@ -39,18 +39,16 @@ impl Room {
     }
 
     /// Counts `new` in place of `old`. An operation that has begun is never refused: its effects may be done.
-    #[expect(clippy::allow_attributes, reason = "only newer compilers warn")]
-    #[allow(deprecated, reason = "Rust 1.94 lacks `try_update`")]
     pub(crate) fn take(&self, old: Option<&Record>, new: &Record) -> Result<(), Full> {
         let (before, after) = (old.map_or(0, size), size(new));
         let has_begun = old.is_some_and(|old| old.operation == new.operation);
         let fits = |bytes| Some(bytes - before + after).filter(|bytes| has_begun || *bytes <= self.max_bytes);
-        self.bytes.fetch_update(Relaxed, Relaxed, fits).map_err(|_| Full("max_bytes", self.max_bytes))?;
+        self.bytes.try_update(Relaxed, Relaxed, fits).map_err(|_| Full("max_bytes", self.max_bytes))?;
         if old.is_some() {
             return Ok(());
         }
         let fits = |count| (count < self.max_records).then_some(count + 1);
-        if self.records.fetch_update(Relaxed, Relaxed, fits).is_err() {
+        if self.records.try_update(Relaxed, Relaxed, fits).is_err() {
             self.bytes.fetch_sub(after, Relaxed);
             return Err(Full("max_records", self.max_records));
         }

@@ -57,7 +57,7 @@ impl SqliteStore {
             Table::Queues => sqlx::query(QUEUES)
                 .bind(last.and_then(|it| it.order_key.as_deref()).unwrap_or_default())
                 .bind(last.map_or(0, |it| it.position)),
-            Table::Outbox => sqlx::query(MESSAGES).bind(last.map(|it| it.id.to_string()).unwrap_or_default()),
+            Table::Outbox => sqlx::query(MESSAGES).bind(last.map_or_default(|it| it.id.to_string())),
             _ => return Err(Failure::invalid("this store has no such table")),
         };
         let mut snapshot = self.database.read().await?;

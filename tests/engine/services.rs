@@ -110,5 +110,5 @@ async fn a_worker_with_two_jobs_of_one_name_finishes_neither_and_lists_the_cause
     // The deploy that mends the wiring needs no operator. A clone is the same job, also with another policy.
     doubts_after(&store, &clock, &[worker().job(&north.clone().policy(Policy::default()))]).await;
     assert_eq!(*calls.lock().expect("no panic"), ["north", "north"]);
-    assert!(store.stuck(9).await.expect("a list").is_empty());
+    assert_eq!(store.stuck(9).await.expect("a list"), []);
 }

@@ -1,7 +1,5 @@
 //! What a service sees on SQLite and on Postgres alike. Such a test goes here, unless a folder has its subject.
 
-#![expect(clippy::unwrap_used, reason = "clippy does not know that a generic function is a test")]
-
 use std::time::Duration;
 
 use idem_test_kit::{Mood, TestStore, on_both, shop::Shop};

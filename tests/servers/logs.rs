@@ -2,8 +2,6 @@
 //!
 //! There is one test, in a process of its own, because log calls of other threads decide which lines a process keeps.
 
-#![expect(clippy::expect_used, reason = "a test ends on the first surprise")]
-
 use std::{
     io,
     sync::{Arc, Mutex},

@@ -180,7 +180,7 @@ pub(crate) fn describe(actions: &[Action]) -> String {
             calls + &fallback.unwrap_or_default()
         }
         Action::DoOrVoid { call, then } => {
-            let then = then.map(|it| format!(" and replaces by {it}")).unwrap_or_default();
+            let then = then.map_or_default(|it| format!(" and replaces by {it}"));
             format!("{call}, which it voids after an unknown outcome{then}")
         }
         Action::Panic => "perhaps a panic".to_owned(),

@@ -72,7 +72,7 @@ fn replacements(action: &Action) -> Vec<Vec<Action>> {
         }
         Action::Do { calls, fallback } => {
             all.extend(calls.iter().copied().map(only));
-            for simpler in fallback.as_deref().map(simpler).unwrap_or_default() {
+            for simpler in fallback.as_deref().map_or_default(simpler) {
                 all.push(vec![Action::Do { calls: calls.clone(), fallback: Some(simpler) }]);
             }
             all.extend(fallback.as_ref().map(|_| vec![Action::Do { calls: calls.clone(), fallback: None }]));

@@ -1,7 +1,5 @@
 //! The harnesses in Docker.
 
-#![expect(clippy::expect_used, reason = "a test's helpers fail like the test itself")]
-
 use idem::conformance::{Harness, PostgresContainer, RedisContainer, cases, lockstep, run_case};
 use tokio::runtime::Runtime;
 

@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn a_missing_or_repeated_entry_is_reported() {
         let well = well();
-        assert!(complaints(&well).is_empty());
+        assert_eq!(complaints(&well), [""; 0]);
         let lists: [fn(&mut Seen) -> &mut Vec<String>; 4] =
             [|it| &mut it.charges, |it| &mut it.orders, |it| &mut it.messages, |it| &mut it.mails];
         for list in lists {

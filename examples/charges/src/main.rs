@@ -28,8 +28,10 @@ mod world;
 
 use std::{net::SocketAddr, time::Duration};
 
+// Only lets `cargo test` reuse this build. Leave it out of your service.
 use clap::Parser;
 use idem::BoxError;
+use idem_shared_features as _;
 use tokio::io::AsyncReadExt as _;
 
 use provider::Provider;

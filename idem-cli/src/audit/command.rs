@@ -93,7 +93,7 @@ fn report(audit: &Audit, place: &str) -> Result<String, fmt::Error> {
                 continue;
             }
         };
-        let operation = name.as_ref().map(|name| format!(", operation {name}")).unwrap_or_default();
+        let operation = name.as_ref().map_or_default(|name| format!(", operation {name}"));
         let id = if id.is_empty() { "no id".to_owned() } else { line(id) };
         writeln!(text, "{kind}: {id} in {source}{operation}\n  {}.\n  {next}.\n", line(why))?;
     }

@@ -76,7 +76,7 @@ impl AuditSum {
     }
 
     fn words(&self) -> String {
-        let currency = self.currency.as_deref().map(|it| format!(" {}", label(it))).unwrap_or_default();
+        let currency = self.currency.as_deref().map_or_default(|it| format!(" {}", label(it)));
         format!("paid {}{currency}, booked {}{currency}", self.paid, self.booked)
     }
 }

@@ -63,7 +63,7 @@ async fn the_command_speaks_of_a_job_and_the_ledger_agrees() {
 
     let stopped = world.idem(&["stop", "--scope", "payout", "--why", "fraud", "--yes"]).await.text;
     assert!(stopped.contains("Stopped (3)") && stopped.contains("next scheduled run"), "{stopped}");
-    assert!(pass().await.is_empty());
+    assert_eq!(pass().await, [0_u32; 0]);
 
     let stopped = world.idem(&["stop", "fraud", "--why", "fraud", "--yes"]).await.text;
     assert!(stopped.contains("begun or done: reserve.") && stopped.contains("update its row"), "{stopped}");

@@ -72,9 +72,10 @@ impl Entry {
             recorded_at: to_millis(self.recorded_at),
             progress: ProgressV1::of(&self.progress),
         };
+        // A `u8` is encoded as itself, so the first byte is the format.
         let bytes = match &self.account {
-            Some(account) => postcard::to_extend(&(account, entry), vec![WITH_ACCOUNT]),
-            None => postcard::to_extend(&entry, vec![format]),
+            Some(account) => postcard::to_vec(&(WITH_ACCOUNT, account, entry)),
+            None => postcard::to_vec(&(format, entry)),
         };
         #[expect(clippy::expect_used, reason = "it grows as it needs, and every length is known")]
         bytes.expect("an encoding")
@@ -86,7 +87,7 @@ impl Entry {
     /// If the bytes have a later version, are cut short or are not an entry. A journal reports that as `Corrupt`.
     pub fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
         if let Some((&WITH_ACCOUNT, rest)) = bytes.split_first() {
-            let (account, entry) = whole(rest)?;
+            let (account, entry) = postcard::from_bytes_exact(rest)?;
             return Ok(Self { account: Some(account), ..Self::from_v1(entry)? });
         }
         decode(bytes).and_then(Self::from_v1).or_else(|error| legacy::entry(bytes).map_err(|_| error))
@@ -152,19 +153,12 @@ impl ProgressV1 {
 
 fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, BoxError> {
     match bytes.split_first() {
-        Some((&(V1 | WITHOUT_HEADER), rest)) => whole(rest),
+        Some((&(V1 | WITHOUT_HEADER), rest)) => Ok(postcard::from_bytes_exact(rest)?),
         Some((version, _)) => Err(format!(
             "a later version of this library wrote it, in format {version}; this one reads up to format {WITH_ACCOUNT}"
         )
         .into()),
         None => Err("the entry is empty".into()),
-    }
-}
-
-fn whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, BoxError> {
-    match postcard::take_from_bytes(bytes)? {
-        (value, []) => Ok(value),
-        (_, more) => Err(format!("{} bytes too many", more.len()).into()),
     }
 }
 

@@ -39,7 +39,7 @@ fn write_table(text: &mut fmt::Formatter<'_>, rows: &[Measurement], bare: &str, 
 fn spared(cached: Option<&Measurement>) -> String {
     let percent =
         |it: &Measurement| (it.operations.saturating_sub(it.claims) * 100).checked_div(it.operations);
-    cached.and_then(percent).map(|percent| format!("{percent} %")).unwrap_or_default()
+    cached.and_then(percent).map_or_default(|percent| format!("{percent} %"))
 }
 
 fn write_line(

@@ -99,7 +99,7 @@ impl Load {
         let measured = timeout(self.time + PATIENCE, self.drive(name)).await;
         let measured = measured.unwrap_or_else(|_| Err("no answer within a minute".into()));
         measured.map_err(|error| {
-            let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+            let cause = error.source().map_or_default(|cause| format!(": {cause}"));
             format!("{}: {error}{cause}", self.workload.name()).into()
         })
     }

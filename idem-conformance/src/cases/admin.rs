@@ -72,7 +72,7 @@ pub(super) async fn admin_stuck_lists_the_longest_first(bench: &Bench) {
     assert_eq!(ids(&listed), expected.iter().collect::<Vec<_>>());
     assert!(listed.is_sorted_by(|one, next| one.stuck_for >= next.stuck_for));
     assert_eq!(ids(&stuck(bench, 2).await), expected[..2].iter().collect::<Vec<_>>(), "at most the limit");
-    assert!(stuck(bench, 0).await.is_empty());
+    assert_eq!(stuck(bench, 0).await, []);
 }
 
 pub(super) async fn admin_stuck_lists_each_kind(bench: &Bench) {

@@ -138,7 +138,7 @@ pub(super) async fn request_goes_with_a_decided_answer(bench: &Bench) {
         bench.leave_in_doubt(&owner).await;
         let seen = record(bench, &id).await;
         assert_eq!(bench.resolve(&seen, &decision).await, Ok(()));
-        assert_eq!(stored(bench, &id).await, Some(asked).filter(|_| stays), "{decision:?}");
+        assert_eq!(stored(bench, &id).await, stays.then_some(asked), "{decision:?}");
         assert_eq!(bench.resolve(&seen, &decision).await, Ok(()), "the same decision again");
     }
 }

@@ -108,7 +108,7 @@ impl Harness for Server {
 /// Empty if the case passes.
 async fn report(trap: Trap, case: &'static str) -> String {
     let ran = tokio::spawn(TRAP.scope(trap, run_case::<Server>(case))).await;
-    ran.err().map(|failed| message(&*failed.into_panic())).unwrap_or_default()
+    ran.err().map_or_default(|failed| message(&*failed.into_panic()))
 }
 
 #[tokio::test]

@@ -123,7 +123,7 @@ impl Rules {
         let is_taken = matches!(step.answer, Ok(ClaimOutcome::Claimed(_)));
         Transition {
             write: step.write.filter(|_| self.wrong(Defect::LookTakes)),
-            answer: step.answer.map(|outcome| Some(outcome).filter(|_| !is_taken)),
+            answer: step.answer.map(|outcome| (!is_taken).then_some(outcome)),
         }
     }
 

@@ -284,7 +284,7 @@ enum Change {
 /// Says what has changed among these messages.
 fn letters_in_words(changed: u64, topic: Option<&str>, ids: &[MessageId]) -> String {
     let count = counted(usize::try_from(changed).unwrap_or(usize::MAX), "dead letter", "dead letters");
-    let topic = topic.map(|topic| format!(" of {topic}")).unwrap_or_default();
+    let topic = topic.map_or_default(|topic| format!(" of {topic}"));
     match ids {
         [only] => format!("{count}{topic} (message {only})"),
         _ => format!("{count}{topic}"),

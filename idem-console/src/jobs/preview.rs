@@ -97,7 +97,7 @@ impl Group<'_> {
         let first = utc(&times().min().unwrap_or(SystemTime::UNIX_EPOCH));
         let last = utc(&times().max().unwrap_or(SystemTime::UNIX_EPOCH));
         let span = if first == last { first } else { format!("{first} to {last}") };
-        let cause = self.cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
+        let cause = self.cause.as_ref().map_or_default(|cause| format!(": {cause}"));
         format!("{} of {}, queued for {span}{cause}", counted(self.lines.len(), "job", "jobs"), self.job)
     }
 }

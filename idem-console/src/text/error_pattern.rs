@@ -93,8 +93,7 @@ impl Pattern {
     /// The error, with `#` for what differs among those that were joined.
     pub(crate) fn text(&self) -> String {
         let parts = self.parts.iter().map(|(Part::Fixed(text) | Part::Variable(text))| text.as_str());
-        self.effect.as_ref().map(|effect| format!("{effect}: ")).unwrap_or_default()
-            + &parts.collect::<String>()
+        self.effect.as_ref().map_or_default(|effect| format!("{effect}: ")) + &parts.collect::<String>()
     }
 }
 

@@ -30,7 +30,7 @@ impl Time {
         let pieces = Pieces::parse(&text).ok().filter(|it| it.time_zone_annotation().is_none())?;
         let (local, zone) =
             (pieces.date().to_datetime(pieces.time().unwrap_or_default()), pieces.to_numeric_offset());
-        let time = zone.unwrap_or(Offset::UTC).to_timestamp(local).ok()?.into();
+        let time = zone.unwrap_or(Offset::UTC).to_timestamp(local).ok()?.try_into().ok()?;
         Some(if zone.is_some() { Self::Zoned(time) } else { Self::Plain(time) })
     }
 }

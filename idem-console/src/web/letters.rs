@@ -81,7 +81,7 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
     } else {
         let groups = frame.desk.letters(field(&fields, "topic"), "").await.or_page(&frame)?;
         let group = groups.into_iter().find(|group| Some(&*group.error) == field(&fields, "error"));
-        let all = group.map(|group| group.ids).unwrap_or_default();
+        let all = group.map_or_default(|group| group.ids);
         all.into_iter().take(if action == "one" { 1 } else { usize::MAX }).collect()
     };
     if ids.is_empty() {

@@ -182,7 +182,7 @@ impl Wanted<'_> {
     #[doc(hidden)]
     pub fn routes(&self) -> [String; 2] {
         let Self::With { like, .. } = self else { return Default::default() };
-        let data = like.point.as_ref().map(|point| String::from_utf8_lossy(point.data())).unwrap_or_default();
+        let data = like.point.as_ref().map_or_default(|point| String::from_utf8_lossy(point.data()));
         let route = data.split_inclusive("\"effects\":").next().and_then(|start| start.split_once(','));
         [1, 2].map(|v| route.map_or(String::new(), |(_, route)| format!("{{\"v\":{v},{route}")))
     }

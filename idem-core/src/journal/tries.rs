@@ -101,7 +101,7 @@ impl Journal {
             WorkerLimit::RefusedAfterCall => REFUSED_AFTER_CALL.to_owned(),
         };
         let earlier = self.error.as_ref().filter(|error| !error.starts_with(LEFT));
-        let last_error = earlier.map(|it| format!("; last error: {it}")).unwrap_or_default();
+        let last_error = earlier.map_or_default(|it| format!("; last error: {it}"));
         self.tries.is_left_to_person = true;
         self.failure = Some(format!("{LEFT}{why}{last_error}"));
         format!("{LEFT}{why}")

@@ -76,7 +76,7 @@ impl Body for Pipe {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Self::Stream { left, .. } => left.map(SizeHint::with_exact).unwrap_or_default(),
+            Self::Stream { left, .. } => left.map_or_default(SizeHint::with_exact),
         }
     }
 }

@@ -51,8 +51,9 @@ impl OperationSlot {
 impl<S: Sync> FromRequestParts<S> for OperationSlot {
     type Rejection = Rejection;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Rejection> {
-        parts.extensions.get().cloned().map(Self).ok_or(Rejection::Misconfigured(NOT_LAYERED.into()))
+    fn from_request_parts(parts: &mut Parts, _: &S) -> impl Future<Output = Result<Self, Rejection>> + Send {
+        let slot = parts.extensions.get().cloned().map(Self);
+        std::future::ready(slot.ok_or(Rejection::Misconfigured(NOT_LAYERED.into())))
     }
 }
 

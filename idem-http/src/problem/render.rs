@@ -12,7 +12,7 @@ impl Rejection {
     pub fn problem(&self) -> Problem {
         let (title, kind) = (self.name().replace('-', " "), format!("urn:idem:problem:{}", self.name()));
         let problem = Problem::new(self.status(), title).kind(kind).detail(self.detail());
-        Problem { retry_after: self.wait(), rejection: Some(self.clone()), ..problem }
+        Problem { retry_after: self.wait(), rejection: Some(Box::new(self.clone())), ..problem }
     }
 
     /// Counts and logs the rejection, and returns its response, which has the rejection in its extensions.

@@ -1,6 +1,6 @@
 //! Reads the key of a request from its headers or its body, and checks it.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::collections::HashMap;
 
 use http::{
     HeaderMap, HeaderName,
@@ -9,7 +9,7 @@ use http::{
 };
 use idem_core::{error::Invalid, store::Key};
 use serde_json::value::RawValue;
-use sfv::{Parser, StringRef};
+use sfv::{BareItemFromInput, Parser, visitor::Ignored};
 
 /// The default header for the key.
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -120,7 +120,12 @@ impl KeyHeader {
 pub fn parse_key(header: &str) -> Result<Key, Invalid> {
     let text = header.trim_matches(' ');
     let text = if text.starts_with('"') {
-        Parser::new(text).parse_item::<Cow<'_, StringRef>>().ok().map(|text| text.into_owned().into())
+        let mut string = None;
+        let parsed = Parser::new(text).parse_item_with_visitor(|item: BareItemFromInput<'_>| {
+            string = item.as_string().map(|text| text.as_str().to_owned());
+            Ignored
+        });
+        parsed.ok().and(string)
     } else {
         // These characters suggest that the quoting is broken.
         let is_bare = !text.starts_with('?') && !text.contains(['"', '\\', '\'', ',', ';']);

@@ -119,7 +119,7 @@ async fn compression_around_the_handler_encodes_each_retry_as_it_asks() {
     {
         let got = send(&app, accepting(encoding)).await;
         assert_eq!((&got.body, got.marker()), (body, Some(marker)), "{encoding}");
-        assert_eq!(got.header("content-encoding"), Some("gzip").filter(|_| encoding == "gzip"));
+        assert_eq!(got.header("content-encoding"), (encoding == "gzip").then_some("gzip"));
     }
 }
 

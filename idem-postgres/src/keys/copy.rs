@@ -40,7 +40,7 @@ impl PostgresStore {
             Table::Inbox => call.fetch(Statement::ExportEvents, by_key).await?,
             Table::Queues => {
                 let key = last.and_then(|it| it.order_key.as_deref()).unwrap_or_default();
-                let (seq, id) = last.map(|it| (it.position, it.id)).unwrap_or_default();
+                let (seq, id) = last.map_or_default(|it| (it.position, it.id));
                 let bind = |query: Bound<'static>| query.bind(key).bind(seq).bind(id).bind(limit).bind(bytes);
                 call.fetch(Statement::ExportQueues, bind).await?
             }

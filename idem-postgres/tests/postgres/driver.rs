@@ -124,7 +124,7 @@ async fn no_refusal_hides_a_charge() {
         let ran = Engine::new(shop.store.clone()).run(id("k"), print(1), &Policy::default(), work).await;
         assert!(ran.is_err(), "{ran:?}");
         assert_eq!(column(&shop.database, "SELECT status FROM idempotency_key").await, ["in_progress"]);
-        assert!(column(&shop.database, "TABLE orders").await.is_empty());
+        assert_eq!(column(&shop.database, "TABLE orders").await, [""; 0]);
     }
 }
 
@@ -137,7 +137,7 @@ async fn a_transaction_elsewhere_is_refused() {
         other.database.name(),
     );
     assert_eq!(kind(shop.store.transaction_with(other.driver.with(ORDER)).await), StoreErrorKind::Invalid);
-    assert!(column(&other.database, "TABLE orders").await.is_empty());
+    assert_eq!(column(&other.database, "TABLE orders").await, [""; 0]);
 
     let server = Postgres::builder().start().await;
     let database = server.database().await;
@@ -193,8 +193,8 @@ async fn events_and_messages_are_the_same_as_through_sqlx() {
         let mut tx = rig.store.transaction_with(url.begin()).await.unwrap();
         assert_eq!(tx.once_each("\"", &TEXTS).await.unwrap(), [true; 7]);
         assert!(!tx.once("\"", "NULL").await.unwrap());
-        assert!(tx.once_each("none", &[]).await.unwrap().is_empty());
-        assert!(tx.emit_all([]).await.unwrap().is_empty());
+        assert_eq!(tx.once_each("none", &[]).await.unwrap(), [false; 0]);
+        assert_eq!(tx.emit_all([]).await.unwrap(), []);
         tx.emit_all(messages.clone()).await.unwrap();
         if commits {
             tx.commit().await.unwrap();
@@ -235,5 +235,5 @@ async fn a_long_journal_and_a_binary_answer_come_back() {
     }
     assert!(matches!(&last, Some(Ok(Answer::Replayed(answer))) if *answer == stored), "{last:?}");
     assert_eq!(column(&shop.database, "TABLE orders").await.len(), 40);
-    assert!(!column(&shop.database, "TABLE idempotency_key_part").await.is_empty());
+    assert_ne!(column(&shop.database, "TABLE idempotency_key_part").await, [""; 0]);
 }

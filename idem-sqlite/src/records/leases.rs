@@ -68,12 +68,10 @@ impl Leases {
         Self { database: Arc::clone(database), path, pool: OnceCell::new(), shortest: 0.into() }
     }
 
-    #[expect(clippy::allow_attributes, reason = "only newer compilers warn")]
-    #[allow(deprecated, reason = "Rust 1.94 lacks `try_update`")]
     pub(super) fn note(&self, lease: Duration) {
         let lease = micros(lease);
         let is_shorter = |shortest: i64| lease > 0 && (shortest == 0 || lease < shortest);
-        let _ = self.shortest.fetch_update(Relaxed, Relaxed, |old| is_shorter(old).then_some(lease));
+        let _ = self.shortest.try_update(Relaxed, Relaxed, |old| is_shorter(old).then_some(lease));
     }
 
     /// Moves the end of the record's lease to that of its extension, if it has one.

@@ -68,7 +68,6 @@ impl Writes {
 }
 
 impl Statement {
-    #[expect(single_use_lifetimes, reason = "`impl Trait` needs the name")]
     pub(crate) fn new<'q>(
         number: usize,
         mut query: impl Execute<'q, Sqlite>,

@@ -4,11 +4,7 @@
 //! of this folder.
 
 #![cfg(unix)]
-#![expect(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "a test's helpers fail like the test itself, and a race needs tasks"
-)]
+#![expect(clippy::disallowed_methods, reason = "a race needs tasks")]
 #![expect(dead_code, reason = "`main.rs` uses the rest of these helpers")]
 
 mod harness;

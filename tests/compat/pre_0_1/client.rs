@@ -142,7 +142,7 @@ async fn a_damaged_newer_or_conflicting_log_is_refused() {
     }
     let newer = refusal(&[b"idemjrn2", &LOG[8..]].concat()).await.to_string();
     assert!(newer.contains("format 2, and this code reads format 1"), "{newer}");
-    assert!(journal.unfinished("", 1).await.unwrap().is_empty());
+    assert_eq!(journal.unfinished("", 1).await.unwrap(), [""; 0]);
 
     let request = Request::post("https://quoted.example/").body("quoted").unwrap();
     drop(Client::new(journal.clone(), Echo).record("quoted", request).await.unwrap());

@@ -2,11 +2,7 @@
 //!
 //! All times are simulated. `tests/verification/run outages` runs the ignored tests, which have the real sizes.
 
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests own their tasks and fail on the first surprise"
-)]
+#![expect(clippy::disallowed_methods, reason = "tests own their tasks and fail on the first surprise")]
 
 mod lanes;
 mod outage;

@@ -8,7 +8,6 @@ use crate::{
     shop::{Shop, WINDOW},
 };
 
-#[expect(clippy::print_stdout, reason = "the proof shows its figures")]
 fn assert_longest_wait(shop: &Shop, kind: Kind, minutes: f64) {
     let longest = shop.waits(kind).pop().unwrap();
     println!("{kind:?}: at most {longest:.1} minutes");

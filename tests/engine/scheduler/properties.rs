@@ -1,7 +1,5 @@
 //! What holds for any names, durations, limits, failures and stops. `IDEM_SEED` runs one seed.
 
-#![expect(clippy::indexing_slicing, reason = "a test's helpers fail like the test")]
-
 use std::{
     collections::HashMap,
     env,

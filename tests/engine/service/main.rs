@@ -1,11 +1,6 @@
 //! `JobName`, `Service` and `for_account` on SQLite, and the mistakes in wiring that they stop.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::future_not_send,
-    reason = "a test's helpers fail like the test, and it owns its tasks"
-)]
+#![expect(clippy::disallowed_methods, clippy::future_not_send, reason = "a test owns its tasks")]
 
 mod accounts;
 mod actix;

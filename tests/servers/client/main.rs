@@ -2,11 +2,7 @@
 //!
 //! Each order is the seed of its faults. `IDEM_CLIENT_ORDERS` sets their number.
 
-#![expect(
-    clippy::expect_used,
-    clippy::disallowed_methods,
-    reason = "a test's helpers fail like the test, and it owns its tasks"
-)]
+#![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
 mod proxy;
 mod shop;

@@ -3,13 +3,7 @@
 //! The points are the statements of the process, each before the server sees it and after the server has run it, and several
 //! moments of its call to the provider. An hour later another process continues.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::disallowed_methods,
-    clippy::print_stdout,
-    reason = "a test's helpers fail like the test itself, it owns its tasks, and it prints a table"
-)]
+#![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
 mod case;
 mod frozen;

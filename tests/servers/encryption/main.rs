@@ -1,11 +1,6 @@
 //! Encryption with the engine, the worker and the relay on real stores.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::disallowed_methods,
-    reason = "a test's helpers fail like the test, and it owns its tasks"
-)]
+#![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
 mod markers;
 mod shop;

@@ -89,7 +89,7 @@ async fn without_its_key_nothing_runs_and_nothing_is_published_or_decided<S: Tes
             ends(&shop, id, Kind::Usual).await;
         }
         assert_eq!(shop.calls.load(Relaxed), calls);
-        assert!(OutboxStore::dead_letters(&plain, 9).await.unwrap().is_empty());
+        assert_eq!(OutboxStore::dead_letters(&plain, 9).await.unwrap(), []);
         let mut published = 0;
         // A message that has failed is due again a second later.
         while published < 6 {

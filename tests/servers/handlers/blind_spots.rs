@@ -137,7 +137,7 @@ async fn a_decline_goes_through_the_question_mark() {
             end(op, if charge.is_some() { 201 } else { 402 }).await
         });
         assert_eq!(trial.send(&app, &request("{}")).await.status(), 402);
-        assert!(trial.provider("bank").ledger().is_empty());
+        assert_eq!(trial.provider("bank").ledger(), [""; 0]);
         Ok(())
     })
     .await;

@@ -2,13 +2,7 @@
 //!
 //! `--nocapture` shows the stories.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::disallowed_methods,
-    clippy::future_not_send,
-    reason = "a test's helpers fail like the test itself, and it owns its tasks"
-)]
+#![expect(clippy::disallowed_methods, clippy::future_not_send, reason = "a test owns its tasks")]
 
 mod blind_spots;
 mod calls;

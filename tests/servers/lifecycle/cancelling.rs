@@ -53,7 +53,6 @@ async fn charge(
 }
 
 /// Every second key has an attempt behind it that did nothing.
-#[expect(clippy::print_stdout, reason = "the counts show that both sides win")]
 async fn race(harness: impl Harness, races: u32) {
     let (one, other) = (Engine::new(harness.store()), Engine::new(harness.second().await));
     let race = |number: u32| {

@@ -1,10 +1,6 @@
 //! Cancelling, remembering, erasing and moving keys, with the engine on real stores.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "a test's helpers fail like the test, and it owns its tasks"
-)]
+#![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
 mod cancelling;
 mod dead_letters;

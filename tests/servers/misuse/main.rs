@@ -7,12 +7,6 @@
 
 #![expect(unexpected_cfgs, reason = "only this test sets them")]
 #![expect(dead_code, reason = "compiled, never run")]
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    reason = "a test's helpers fail like the test itself"
-)]
 
 mod client;
 mod effects;

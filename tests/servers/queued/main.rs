@@ -1,11 +1,6 @@
 //! Jobs that a transaction queues and a relay runs, on Postgres. `without_server.rs` runs the rules on SQLite.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::disallowed_methods,
-    reason = "a test's helpers fail like the test, and it owns its tasks"
-)]
+#![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
 mod backlog;
 mod delays;

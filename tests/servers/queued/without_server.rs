@@ -1,12 +1,7 @@
 //! The rules of queued jobs on SQLite. This program belongs to `tests/engine`, so that plain `cargo test` runs it.
 //! `main.rs` runs the same rules on Postgres, and the large backlogs on both.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::disallowed_methods,
-    reason = "a test's helpers fail like the test, and it owns its tasks"
-)]
+#![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
 mod delays;
 mod fakes;

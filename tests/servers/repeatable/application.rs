@@ -154,6 +154,7 @@ fn told<E>(status: u16, chunk: Option<Result<Bytes, E>>) -> String {
 impl<S: Sync> FromRequestParts<S> for Owner {
     type Rejection = StatusCode;
 
+    #[expect(clippy::unused_async_trait_impl, reason = "as users write it")]
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
         (parts.headers.get("token").unwrap() == "owner").then_some(Self).ok_or(StatusCode::FORBIDDEN)
     }

@@ -26,6 +26,7 @@ struct Transaction;
 impl FromRequestParts<Runs> for Permission {
     type Rejection = StatusCode;
 
+    #[expect(clippy::unused_async_trait_impl, reason = "as users write it")]
     async fn from_request_parts(parts: &mut Parts, _: &Runs) -> Result<Self, StatusCode> {
         StatusCode::from_bytes(parts.headers.get("refuse").unwrap().as_bytes()).map_or(Ok(Self), Err)
     }
@@ -34,6 +35,7 @@ impl FromRequestParts<Runs> for Permission {
 impl FromRequestParts<Runs> for Transaction {
     type Rejection = StatusCode;
 
+    #[expect(clippy::unused_async_trait_impl, reason = "as users write it")]
     async fn from_request_parts(parts: &mut Parts, _: &Runs) -> Result<Self, StatusCode> {
         Ok(parts.extensions.get::<u8>().map(|_| Self).unwrap())
     }

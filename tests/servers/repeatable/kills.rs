@@ -42,7 +42,6 @@ struct Settings {
     redis: Option<String>,
 }
 
-#[expect(clippy::print_stdout, reason = "the test reads these lines")]
 async fn serve<S: TestStore>() {
     tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(io::stdout).init();
     let settings: Settings = serde_json::from_str(&env::var(SETTINGS).unwrap()).unwrap();

@@ -2,11 +2,7 @@
 //!
 //! A test that takes [`Keys`](keys::Keys) runs on each store, and tries axum, actix-web and the layer in turn.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "a test's helpers fail like the test, and it owns its tasks"
-)]
+#![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
 #[expect(clippy::future_not_send, reason = "actix-web stays on one thread")]
 mod application;

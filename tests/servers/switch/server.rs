@@ -39,7 +39,6 @@ async fn serve<S: TestStore>() {
     try_to_serve::<S>().await.unwrap();
 }
 
-#[expect(clippy::print_stdout, reason = "the test reads the address")]
 async fn try_to_serve<S: TestStore>() -> Result<(), BoxError> {
     tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR).with_writer(io::stderr).init();
     let (release, settings): (Release, Settings) = serde_json::from_str(&env::var(SETTINGS)?)?;

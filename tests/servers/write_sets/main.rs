@@ -1,6 +1,5 @@
 //! Code with a write set moves between Postgres and SQLite by the type of its store.
 
-#![expect(clippy::unwrap_used, reason = "a test's helpers fail like the test")]
 #![expect(clippy::duplicate_mod, reason = "the same tests on two stores, which share no trait")]
 
 mod postgres {

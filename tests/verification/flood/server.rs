@@ -15,7 +15,6 @@ async fn import(body: Bytes) -> String {
 
 // The allocator reserves address space for each thread, and the cap counts it.
 #[tokio::main(worker_threads = 2)]
-#[expect(clippy::print_stdout, reason = "its caller reads the port")]
 async fn main() -> Result<(), BoxError> {
     let engine = Engine::new(MemoryStore::new()).max_running(8);
     let idem = Idempotency::new(engine, |parts| Scope::new(parts.uri.query()?).ok());

@@ -23,7 +23,6 @@ async fn charge() -> Json<Value> {
 }
 
 #[tokio::main]
-#[expect(clippy::print_stdout, reason = "its caller reads the address")]
 async fn main() -> Result<(), BoxError> {
     let idem = Idempotency::new(Engine::new(MemoryStore::new()), |_| Scope::new("shop").ok()).required();
     let app = Router::new()

@@ -4,7 +4,6 @@
 //! retention in seconds, and prints each message that it publishes. With `SOAK_ROLLED_BACK` it does not wrap
 //! `/charges`, and with `SOAK_DEFAULT_TIMES` it keeps the library's lease, grace and passes.
 
-#![expect(clippy::print_stdout, reason = "the driver reads it")]
 #![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]
 
 mod provider;

@@ -164,7 +164,6 @@ async fn status_of_own(app: &App, payment: &str) -> Result<String, Problem> {
     read.fetch_optional(app.store.pool()).await?.ok_or_else(missing)
 }
 
-#[expect(clippy::result_large_err, reason = "the handlers return it anyway")]
 fn message(kind: &str, id: &str, status: &str) -> Result<Message, Problem> {
     Ok(Message::json(format!("{kind}.{status}"), &id)?.ordered_by(id)?)
 }

@@ -184,7 +184,7 @@ async fn a_cancelled_job_never_runs_and_one_that_has_begun_stays(incident: Incid
     assert_eq!(shop.mend(&["payout"]).await, ["call"]);
     shop.elapse(43 * DAY).await;
     shop.queue("payout", "delayed", "late").await;
-    assert!(shop.mend(&["payout"]).await.is_empty());
+    assert_eq!(shop.mend(&["payout"]).await, [""; 0]);
 }
 
 async fn a_job_behind_many_others_is_not_called_gone(incident: Incident) {

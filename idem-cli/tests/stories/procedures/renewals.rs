@@ -139,7 +139,7 @@ async fn a_corrected_price_is_charged_and_every_subscription_goes_on() {
 #[tokio::test]
 async fn a_stopped_subscription_ends_without_a_charge() {
     let billing = Billing::with(&[("sub_1", 900, DAY), ("sub_10", 900, DAY)]).await;
-    assert!(billing.update(STOP).await.is_empty());
+    assert_eq!(billing.update(STOP).await, [""; 0]);
     let find = block(RUNBOOK, STOP, "sh");
     assert_eq!(billing.run(find).await.matches("scheduled").count(), 1);
 

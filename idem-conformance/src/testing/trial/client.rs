@@ -349,7 +349,7 @@ impl<H: Harness> Trial<H> {
                 .then_some("no reconciliation has settled its call");
             cause = cause.or_else(|| Notes::of(&record).failure().or(doubt).map(Into::into));
         }
-        cause.map(|cause| format!(": {cause}")).unwrap_or_default()
+        cause.map_or_default(|cause| format!(": {cause}"))
     }
 
     pub(super) async fn find(&self, id: &KeyId) -> Option<Record> {

@@ -133,7 +133,7 @@ impl<'a> Calls<'a> {
     /// Whether the cell is a provider key that an operator has replaced, and so names an earlier call.
     pub(super) fn is_replaced_key(&self, call: Call<'_>, text: &str) -> bool {
         let text = visible(text).to_ascii_lowercase();
-        let keys = self.case(call).map(|case| case.record.replaced_keys(call.effect)).unwrap_or_default();
+        let keys = self.case(call).map_or_default(|case| case.record.replaced_keys(call.effect));
         keys.iter().any(|key| key.hex() == text || key.uuid() == text)
     }
 

@@ -137,7 +137,7 @@ impl<'a> Columns<'a> {
 
     /// The result that is used unless a person gives one.
     pub(super) fn default_result(&self) -> String {
-        self.result.map(|at| format!("<{}>", self.header.cell(at))).unwrap_or_default()
+        self.result.map_or_default(|at| format!("<{}>", self.header.cell(at)))
     }
 
     /// Says why no row can be matched.
@@ -151,7 +151,7 @@ impl<'a> Columns<'a> {
             None => format!(
                 "No cell has the provider key or the reference of a call{} in doubt. A reference has to fill its \
                  cell, in the same spelling",
-                calls.chosen_effect().map(|it| format!(" of {}", label(it))).unwrap_or_default()
+                calls.chosen_effect().map_or_default(|it| format!(" of {}", label(it)))
             ),
         }
     }

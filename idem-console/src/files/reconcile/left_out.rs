@@ -49,5 +49,5 @@ fn ids_of(row: &Row, columns: &Columns<'_>, reading: &Reading) -> Vec<String> {
     let mut results = given
         .chain([&default])
         .filter_map(|it| template::fill(it, columns.header, row, columns.rows, columns.audience).ok());
-    results.find(template::Filled::has_id).map(|it| it.ids).unwrap_or_default()
+    results.find(template::Filled::has_id).map_or_default(|it| it.ids)
 }

@@ -26,7 +26,7 @@ pub(super) fn spans(rows: &[usize]) -> String {
     let all: Vec<_> = rows.chunk_by(|one, next| *next <= one + 1).collect();
     let span = |span: &&[usize]| match span {
         [first, .., last] if first != last => format!("{first} to {last}"),
-        _ => span.first().map(ToString::to_string).unwrap_or_default(),
+        _ => span.first().map_or_default(ToString::to_string),
     };
     let named = all.iter().take(SPANS).map(span).collect::<Vec<_>>().join(", ");
     match (rows.len(), all.iter().skip(SPANS).map(|span| span.len()).sum::<usize>()) {

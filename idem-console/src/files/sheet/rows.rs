@@ -62,7 +62,7 @@ fn instructed(text: &str) -> Option<u8> {
 /// Under the right separator, a row has the most of these names. Otherwise it gives the largest table of rows with
 /// one width.
 fn separator_of(text: &str, names: &[&str]) -> u8 {
-    let best = [b',', b';', b'\t', b'|'].into_iter().min_by_key(|separator| {
+    let best = (*b",;\t|").into_iter().min_by_key(|separator| {
         let rows = Parser::new(text.as_bytes(), *separator, false).map_while(Result::ok).take(4 * HEAD);
         let rows: Vec<_> = rows.map(|it| it.row).filter(|row| row.cells.len() > 1).collect();
         let mut separators: HashMap<usize, usize> = HashMap::new();

@@ -22,7 +22,7 @@ async fn a_batch_is_answered_event_by_event_in_the_order_that_was_asked() {
     let asked = ["d", "c", "b", "d", "a", "b"];
     assert_eq!(take(&rig.store, &asked).await.unwrap(), [true, false, true, false, false, false]);
     assert_eq!(take(&rig.store, &asked).await.unwrap(), [false; 6]);
-    assert!(take(&rig.store, &[]).await.unwrap().is_empty());
+    assert_eq!(take(&rig.store, &[]).await.unwrap(), [false; 0]);
     assert_eq!(rig.count("SELECT count(*) FROM idempotency_key_inbox").await, 4);
 }
 

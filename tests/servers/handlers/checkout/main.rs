@@ -2,7 +2,6 @@
 //!
 //! The example is compiled for each store, and the same tests run on each copy.
 
-#![expect(clippy::unwrap_used, reason = "a test's helpers fail like the test itself")]
 #![expect(clippy::duplicate_mod, reason = "each copy of the example has the tests as its children")]
 
 /// The example without its `main.rs`, and the tests.

@@ -2,13 +2,7 @@
 //!
 //! The example is compiled twice, and the same tests run on each copy.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::future_not_send,
-    reason = "a test's helpers fail like the test itself, and it owns its tasks"
-)]
-#![expect(clippy::print_stdout, reason = "the example prints its receipts")]
+#![expect(clippy::disallowed_methods, clippy::future_not_send, reason = "a test owns its tasks")]
 #![expect(clippy::duplicate_mod, reason = "each copy of the example has the tests as its children")]
 
 /// The example without its `main.rs`, and the tests.

@@ -19,6 +19,7 @@ struct Bank {
 
 impl Bank {
     #[expect(clippy::unused_async, reason = "it stands for a call")]
+    #[expect(clippy::unused_async_trait_impl, reason = "as users write it")]
     async fn pay(&self, payee: &str, _cents: i64, key: &ProviderKey) -> Result<Option<String>, Fault> {
         match payee {
             "closed" => return Ok(None),

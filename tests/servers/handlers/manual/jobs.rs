@@ -49,7 +49,7 @@ mod on_postgres {
             trial.start(service);
             assert_eq!(trial.send(&app, &request("500")).await.status(), 202);
             assert_eq!(trial.run_queued().await, ["payout"]);
-            assert!(trial.run_queued().await.is_empty());
+            assert_eq!(trial.run_queued().await, [""; 0]);
             assert_eq!(trial.provider("bank").ledger(), ["500"]);
             assert_eq!(number(&store, "SELECT count(*) FROM payouts").await, 1);
             Ok(())

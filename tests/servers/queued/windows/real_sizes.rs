@@ -1,7 +1,5 @@
 //! Backlogs of the sizes at which one claim takes too long, with the default settings.
 
-#![expect(clippy::print_stdout, reason = "the proof prints how long the payouts have waited")]
-
 use std::time::Duration;
 
 use idem::{PostgresStore, outbox::Relay, postgres::Settings, worker::Worker};

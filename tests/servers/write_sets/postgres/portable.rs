@@ -83,7 +83,7 @@ async fn a_success_after_a_dropped_write_set_ends_nothing() {
     let id = KeyId::new(Scope::new(1).unwrap(), "k".parse().unwrap());
     let engine = Engine::new(store.clone());
     assert!(engine.run(id, Fingerprint::of("test").finish(), &Policy::default(), forgetful).await.is_err());
-    assert!(texts(&store, COMPLETED).await.is_empty());
+    assert_eq!(texts(&store, COMPLETED).await, [""; 0]);
 }
 
 #[tokio::test]
@@ -143,7 +143,7 @@ async fn a_value_that_cannot_be_encoded_is_invalid() {
     let writes = store.write_set(op).execute(sqlx::query(ORDER).bind("book"));
     let writes = writes.execute(sqlx::query(ORDER).bind(Unencodable));
     assert_eq!(running.end(writes.complete(response()).await).await, Err(Invalid));
-    assert!(texts(&store, ORDERS).await.is_empty());
+    assert_eq!(texts(&store, ORDERS).await, [""; 0]);
 }
 
 #[tokio::test]

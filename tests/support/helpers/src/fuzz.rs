@@ -4,7 +4,6 @@
 //! libFuzzer makes the inputs, guided by coverage.
 
 #![cfg_attr(fuzzing, allow(dead_code, unreachable_code, reason = "libFuzzer does not return"))]
-#![expect(clippy::indexing_slicing, reason = "each index is drawn below its length")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

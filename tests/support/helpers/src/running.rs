@@ -1,7 +1,6 @@
 //! An operation that the test itself ends, so that it decides which write sets wait together.
 
 #![expect(
-    clippy::unwrap_used,
     clippy::disallowed_methods,
     clippy::missing_errors_doc,
     clippy::missing_panics_doc,

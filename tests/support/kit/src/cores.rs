@@ -10,7 +10,6 @@ use std::{
 use tokio::runtime::Builder;
 
 /// Calls `work` with each item on a paused clock of its own, and returns the results in order.
-#[expect(clippy::expect_used, reason = "it fails like the test")]
 pub fn map<T: Debug + Sync, R: Send>(items: &[T], work: impl AsyncFn(&T) -> R + Sync) -> Vec<R> {
     let one = |item| {
         let runtime =

@@ -69,14 +69,8 @@ impl Drop for Database {
         let dropped =
             thread::scope(|scope| scope.spawn(|| administer(&self.server, Some(end), statement)).join());
         if let Ok(Err(error)) = dropped {
-            #[expect(
-                clippy::print_stderr,
-                reason = "a drop cannot return an error, and a killed server keeps its databases; a failing test \
-                shows the line"
-            )]
-            {
-                eprintln!("database {} was not dropped: {error}", self.name);
-            }
+            // A drop cannot return an error, and a killed server keeps its databases. A failing test shows the line.
+            eprintln!("database {} was not dropped: {error}", self.name);
         }
     }
 }

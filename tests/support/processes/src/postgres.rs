@@ -25,7 +25,7 @@ pub fn postgres() -> &'static Postgres {
 }
 
 /// Settings of a store whose time limits only end a test that hangs. A test of a limit sets a short one.
-#[expect(clippy::missing_panics_doc, clippy::expect_used, reason = "both values are valid")]
+#[expect(clippy::missing_panics_doc, reason = "both values are valid")]
 pub fn patient() -> Settings {
     let settings = Settings::new().lock_timeout(Duration::from_secs(20));
     settings.and_then(|it| it.call_timeout(Duration::from_mins(1))).expect("valid limits")

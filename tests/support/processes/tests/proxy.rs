@@ -1,7 +1,5 @@
 //! Tests each fault of the proxy with a real Postgres.
 
-#![expect(clippy::unwrap_used, reason = "a test's helpers fail like the test itself")]
-
 use std::time::Duration;
 
 use idem_test_support::{Database, Fault, Proxy, contains, postgres};

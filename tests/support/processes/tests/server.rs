@@ -1,7 +1,5 @@
 //! Servers start on demand and end after their use, even if the test process is killed.
 
-#![expect(clippy::unwrap_used, reason = "a test's helpers fail like the test itself")]
-
 use std::{
     env, fs,
     net::TcpStream,

@@ -12,12 +12,6 @@
 //! | `rules` | every mutant: its behaviour, and the promise that detects it |
 
 #![expect(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    reason = "a check that stops has failed, and its output is its purpose"
-)]
-#![expect(
     clippy::wildcard_enum_match_arm,
     reason = "these matches name the rules and calls that they change, and a table of mutants names all of them"
 )]

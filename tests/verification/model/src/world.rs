@@ -237,7 +237,7 @@ impl World {
 
     /// The journal of the row. Empty if there is none.
     pub(crate) fn journal(&self) -> Journal {
-        self.row.map(|row| row.journal()).unwrap_or_default()
+        self.row.map_or_default(|row| row.journal())
     }
 
     /// Whether the row has a mark without a result.

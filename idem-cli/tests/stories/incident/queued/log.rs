@@ -126,7 +126,7 @@ async fn actions_are_copied_erased_and_swept(it: Incident) {
     assert_eq!(it.logged(&[], "why").await, ["test"]);
     it.tells(&["sweep", "--keep-decisions=1h"], 0, &["0 rows"]).await;
     it.tells(&["sweep", "--keep-decisions=0s"], 0, &["1 row"]).await;
-    assert!(it.logged(&[], "why").await.is_empty());
+    assert_eq!(it.logged(&[], "why").await, [""; 0]);
 }
 
 async fn an_action_needs_no_table_for_its_entry(it: Incident) {

@@ -78,7 +78,7 @@ async fn the_list_of_doubts_has_the_calls_that_are_too_young_and_decides_none_of
     let list = Operator::at(&it, "anna", "1h").await.sees("/doubts.csv").await;
     has(&list, &["invoice 1", "too early"]);
     let filled = list.replace(",,\n", ",not done,\n");
-    assert!(it.preview(filled, &[], &["could still be under way"]).await.is_empty());
+    assert_eq!(it.preview(filled, &[], &["could still be under way"]).await, [""; 0]);
 }
 
 #[tokio::test]

@@ -86,10 +86,8 @@ struct Backoff {
 
 impl Backoff {
     /// Uses up one skip, if there is any.
-    #[expect(clippy::allow_attributes, reason = "only newer compilers warn")]
-    #[allow(deprecated, reason = "Rust 1.94 lacks `try_update`")]
     fn skip(&self) -> bool {
-        self.skips.fetch_update(Relaxed, Relaxed, |skips| skips.checked_sub(1)).is_ok()
+        self.skips.try_update(Relaxed, Relaxed, |skips| skips.checked_sub(1)).is_ok()
     }
 
     fn note(&self, is_reached: bool) {

@@ -107,7 +107,7 @@ async fn a_declined_refund_stays_refundable() {
     rig.hide_commit_of("release_refund");
     assert_eq!(rig.send(refund("first", 200)).await.0, 503);
     assert_eq!(rig.send(refund("first", 200)).await.0, 402);
-    assert!(rig.books().await.0.is_empty());
+    assert_eq!(rig.books().await.0, [0_i64; 0]);
     assert_eq!(rig.tables.refunds().await, (0, 500));
 }
 

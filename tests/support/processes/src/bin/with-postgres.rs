@@ -63,7 +63,7 @@ fn watch(mut command: Command, patience: Duration) -> std::io::Result<std::proce
             Ok(line) => stdout().write_all(&[&line, &b"\n"[..]].concat())?,
             Err(RecvTimeoutError::Disconnected) => return child.wait(),
             Err(RecvTimeoutError::Timeout) => {
-                complain(&format!("nothing was written for {} s: a test hangs", patience.as_secs()));
+                let _ = complain(&format!("nothing was written for {} s: a test hangs", patience.as_secs()));
                 end(group, "KILL")?;
                 return child.wait();
             }
@@ -76,7 +76,6 @@ fn end(group: u32, signal: &str) -> std::io::Result<()> {
     Command::new("kill").args(["-s", signal, "--", &format!("-{group}")]).status().map(drop)
 }
 
-#[expect(clippy::print_stderr, reason = "a command line program speaks on its standard error")]
 fn complain(what: &str) -> ExitCode {
     eprintln!("with-postgres: {what}");
     ExitCode::from(2)
