@@ -25,6 +25,9 @@ use crate::{
 const BY_HAND: &str = "look up its calls, and give the response first. Only after that has succeeded, \
     pay, book or undo by hand";
 
+const NOT_STORED: &str =
+    "Its path and body were not stored. With `Idempotency::store_requests`, later requests have them.";
+
 /// The fields of `idem show --json` for an operation.
 #[derive(Serialize)]
 struct Shown<'a> {
@@ -268,6 +271,9 @@ fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: 
             );
         }
         Choice::Handler => {
+            if case.record.request.is_none() {
+                writeln!(text, "{NOT_STORED}")?;
+            }
             writeln!(text, "Look it up at the provider. Then decide with one of these:\n{answer}")?;
             writeln!(text, "  {idem} settle {seen} --not-done handler {why}")?;
         }
