@@ -65,7 +65,8 @@ fn build() -> PathBuf {
     let profile = if cfg!(debug_assertions) { "dev" } else { "release" };
     let mut cargo = process::Command::new(env!("CARGO"));
     assert!(cargo.args(["build", "-p", "idem-cli", "--profile", profile]).status().expect("cargo").success());
-    env::current_exe().expect("this program").ancestors().nth(2).expect("the profile's folder").join("idem")
+    let bench = env::current_exe().expect("this program");
+    bench.ancestors().find(|it| it.ends_with("build")).expect("the profile's folder").with_file_name("idem")
 }
 
 async fn measure(idem: &Path, store: &str, url: &str, folder: &Path, payments: u32, booked: u32) {

@@ -80,7 +80,7 @@ pub(crate) fn unkeyed() -> Builder {
 }
 
 pub(crate) fn with_key(key: &str) -> Builder {
-    unkeyed().header("idempotency-key", key)
+    unkeyed().header("idempotency-key", key.as_bytes())
 }
 
 pub(crate) async fn in_time<T>(work: impl Future<Output = T>) -> T {

@@ -96,7 +96,10 @@ fn messages(misuse: &str) -> String {
     );
     rustc.arg(misuse).arg("servers/misuse/main.rs").arg("--out-dir").arg(SCRATCH);
     for (name, file) in built() {
-        rustc.arg("--extern").arg(format!("{name}={}", file.display()));
+        if NAMED.contains(&name.as_str()) {
+            rustc.arg("--extern").arg(format!("{name}={}", file.display()));
+        }
+        // Each crate is built in a folder of its own.
         rustc.arg("-L").arg(file.parent().expect("it is in a folder"));
     }
     rustc.env("CARGO_MANIFEST_DIR", ROOT).env("CARGO_TARGET_TMPDIR", SCRATCH);
@@ -104,7 +107,7 @@ fn messages(misuse: &str) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-/// The crates that this crate uses, from the build of this test.
+/// The libraries from the build of this test.
 fn built() -> Vec<(String, PathBuf)> {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args("test --offline --workspace --test misuse --no-run --message-format json".split(' '));
@@ -122,7 +125,7 @@ fn built() -> Vec<(String, PathBuf)> {
     let messages =
         messages.lines().map(|line| serde_json::from_str::<Value>(line).expect("cargo writes json"));
     let crates = messages.filter_map(|message| {
-        let name = message["target"]["name"].as_str().filter(|name| NAMED.contains(name))?;
+        let name = message["target"]["name"].as_str()?;
         let files = message["filenames"].as_array()?.iter().filter_map(Value::as_str).map(PathBuf::from);
         Some((
             name.to_owned(),
@@ -130,7 +133,8 @@ fn built() -> Vec<(String, PathBuf)> {
         ))
     });
     let crates: Vec<_> = crates.collect();
-    assert_eq!(crates.len(), NAMED.len(), "{crates:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let named = crates.iter().filter(|(name, _)| NAMED.contains(&name.as_str()));
+    assert_eq!(named.count(), NAMED.len(), "{crates:?}: {}", String::from_utf8_lossy(&output.stderr));
     crates
 }
 
