@@ -314,11 +314,11 @@ async fn reach(database: &Database) -> Result<(Hosts, PgConnectOptions), BoxErro
     let connection = timeout(ANSWERS_WITHIN, Hosts::with_or_without_tls(options.clone(), connect)).await;
     let connection = connection.map_err(|_| refused("no answer within 10 seconds".to_owned()))?;
     let (options, connection) = connection.map_err(|error| match error.to_string() {
-        text if text.contains("certificate") => Hosts::explain(error).to_string(),
+        text if text.contains("certificate") || text.contains("TLS") => Hosts::explain(error).to_string(),
         text => refused(text),
     })?;
     connection.close().await?;
-    Ok((hosts.map_options(|shared| shared.ssl_mode(options.get_ssl_mode())), options))
+    Ok((hosts, options))
 }
 
 /// Asks before a write. Without a terminal, `--yes` has to answer.

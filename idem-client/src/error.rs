@@ -79,7 +79,7 @@ impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
         // The store's own advice is about the journal, and a reader would take it for the operation.
         let (cause, advice) =
-            (innermost(&error).to_string(), StoreError::new(error.kind(), error.operation()).to_string());
+            (innermost_cause(&error), StoreError::new(error.kind(), error.operation()).to_string());
         let cause = cause.strip_prefix(&advice).map_or_else(|| format!(" ({cause})"), ToOwned::to_owned);
         let text = if error.kind() == StoreErrorKind::Corrupt {
             format!(
@@ -96,7 +96,7 @@ impl From<StoreError> for Error {
     }
 }
 
-/// Returns the end of an error's chain of sources.
-pub(crate) fn innermost<'a>(error: &'a (dyn error::Error + 'static)) -> &'a (dyn error::Error + 'static) {
-    error.source().map_or(error, innermost)
+/// Returns the text at the end of an error's chain of sources, without the secrets of its URLs.
+pub(crate) fn innermost_cause(error: &dyn error::Error) -> String {
+    error.source().map_or_else(|| idem_core::store::__private::causes(error), innermost_cause)
 }

@@ -1,13 +1,13 @@
 //! Sends a request once.
 
-use std::{error::Error, fmt::Debug};
+use std::fmt::Debug;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Request, Response};
 use idem_core::BoxError;
 
-use crate::{error::innermost, retry::Failed};
+use crate::{error::innermost_cause, retry::Failed};
 
 #[cfg(feature = "reqwest")]
 mod reqwest;
@@ -62,8 +62,8 @@ impl SendError {
     }
 
     /// The innermost cause, such as "connection refused".
-    pub(crate) fn cause(&self) -> &(dyn Error + 'static) {
-        innermost(&*self.source)
+    pub(crate) fn cause(&self) -> String {
+        innermost_cause(&*self.source)
     }
 
     fn text(&self) -> &'static str {

@@ -13,3 +13,4 @@ pub(crate) mod provider_key;
 pub(crate) mod response;
 #[doc(hidden)]
 pub mod trace_context;
+pub(crate) mod url_secrets;

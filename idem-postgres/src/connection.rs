@@ -4,6 +4,7 @@ mod overload;
 mod pool;
 mod server;
 mod statement;
+pub(crate) mod tls;
 mod transaction;
 mod url;
 

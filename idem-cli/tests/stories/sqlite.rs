@@ -37,6 +37,7 @@ async fn a_doubt_in_a_file_is_found_and_answered() {
     store.__elapse(Duration::from_hours(1)).await.unwrap();
     assert_eq!(idem(&url, &["--check"]).await.code, 5);
     let shown = idem(&url, &["show", "order-1"]).await;
+    assert!(shown.text.contains("were not stored") && shown.text.contains("store_requests"), "{shown:?}");
     let seen = shown.text.split_whitespace().find(|word| word.contains('@')).expect("a command to paste");
     let said =
         idem(&url, &["answer", seen, "201", "--body=7", "--by=me", "--why=in the ledger", "--yes"]).await;

@@ -167,7 +167,17 @@ async fn a_url_of_psql_works_or_gets_an_error_that_names_its_option() {
     server.set("ssl_cert_file", "old.crt").await;
     let [prefer, require] = [server.idem(&url("")).await, server.idem(&url("sslmode=require")).await];
     wrong.extend((!prefer.0).then_some(prefer.1));
-    wrong.extend((!require.0 && !require.1.contains("a certificate of version 3")).then_some(require.1));
+    wrong
+        .extend((!require.0 && !require.1.contains("a certificate of version 3")).then(|| require.1.clone()));
+    // This host leads to the same server, but its text does not say so.
+    for hosts in ["0.0.0.0:PORT", "0.0.0.0:PORT,0.0.0.0:PORT"] {
+        let url = format!("postgres://postgres@{hosts}/DB");
+        let (unasked, asked) =
+            (server.idem(&url).await, server.idem(&format!("{url}?sslmode=disable")).await);
+        let is_right = unasked.0 == require.0 && (unasked.0 || unasked.1.contains("sslmode=disable"));
+        wrong.extend((!is_right).then(|| format!("{url} after a failed handshake: {}", unasked.1)));
+        wrong.extend((!asked.0).then_some(asked.1));
+    }
 
     let check = async |words: &[&str]| server.run(env!("CARGO_BIN_EXE_idem"), words, &url("")).await;
     let (refused, accepted) = (

@@ -8,6 +8,7 @@ mod runtime;
 
 use crate::error::StoreError;
 pub use crate::{
+    event::causes,
     journal::{Hold, Point, PointName},
     outbox::{
         job_commits::JobCommits,

@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, error, fmt};
 
+use super::url_secrets::without_secrets;
+
 /// The maximum length of an effect's name. An error about a longer name repeats only this many bytes of the
 /// name.
 const MAX_EFFECT_NAME: usize = 255;
@@ -121,9 +123,13 @@ impl StoreError {
     }
 
     /// Adds the exact reason to the text. The reason must not contain a key, a body or a fingerprint.
+    /// Unless it is a literal, each URL in it loses its user, password and query, and an HTTP URL its path too.
     #[must_use]
     pub fn because(mut self, reason: impl Into<Cow<'static, str>>) -> Self {
-        self.reason = Some(reason.into());
+        self.reason = Some(match reason.into() {
+            Cow::Owned(text) => without_secrets(&text).into(),
+            literal @ Cow::Borrowed(_) => literal,
+        });
         self
     }
 

@@ -32,15 +32,17 @@ const HEADERS_SEALED: u8 = 2;
 
 /// The headers that are never stored, even if they are configured. In this order: connection and framing (RFC
 /// 9110, section 7.6.1; the length is counted again), time and path of one exchange, credentials and
-/// challenges, ids of one request.
+/// challenges, ids and traces of one request.
 const DENIED: &str = "connection content-length keep-alive proxy-connection te trailer transfer-encoding upgrade \
     age date retry-after server via \
     authentication-info authorization proxy-authenticate proxy-authentication-info proxy-authorization \
     set-cookie set-cookie2 www-authenticate \
-    idempotent-replayed correlation-id request-id traceparent tracestate x-correlation-id x-request-id";
+    idempotent-replayed correlation-id request-id x-correlation-id x-request-id \
+    b3 sentry-trace server-timing traceparent traceresponse tracestate x-amzn-trace-id x-trace-id";
 
-/// Families of headers that are never stored: rate limits at one moment, and CORS permissions for one origin.
-const DENIED_PREFIXES: [&str; 4] = ["access-control-", "ratelimit", "x-ratelimit", "x-rate-limit"];
+/// Families of headers that are never stored: CORS permissions for one origin, rate limits at one moment, and
+/// the trace of one request.
+const DENIED_PREFIXES: [&str; 5] = ["access-control-", "ratelimit", "x-ratelimit", "x-rate-limit", "x-b3-"];
 
 impl StoredResponse {
     /// Returns whether a header is never stored, because it belongs to one exchange or one caller, such as

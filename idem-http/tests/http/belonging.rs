@@ -1,5 +1,7 @@
 //! Under default settings, a response is replayed whole, and only to the request that it belongs to.
 
+use std::time::Duration;
+
 use axum::{
     Router,
     body::Body,
@@ -8,14 +10,15 @@ use axum::{
 };
 use http::{Method, Uri};
 use idem_core::{
-    Fingerprint,
+    Effect, Fault, Fingerprint, Operation, Scope,
     fingerprint::{Comparison, Fingerprints},
+    worker::Worker,
 };
-use idem_http::Idempotency;
+use idem_http::{Idempotency, Problem};
 use serde::{Deserialize, Serialize};
 use tower::{Layer as _, ServiceExt as _, service_fn, util::MapRequestLayer};
 
-use crate::bench::{Bench, charge, keyed, send};
+use crate::bench::{Bench, charge, charges, keyed, send};
 
 fn to(method: Method, path: &str, key: &str) -> Request {
     charge().method(method).uri(path).header("idempotency-key", key).body(Body::empty()).expect("a request")
@@ -152,18 +155,90 @@ fn one_engine_has_one_type_of_account() {
     drop(Idempotency::for_account::<Merchant>(engine));
 }
 
+/// The wiring that the changelog gives for a second type of account.
+#[tokio::test]
+async fn a_second_type_of_account_is_restored_from_its_scope() {
+    let bench = Bench::new();
+    drop(Idempotency::for_account::<Merchant>(bench.engine.clone()));
+    let idem = Idempotency::recommended(bench.engine.clone(), |request| {
+        Scope::new(request.extensions.get::<Customer>()?).ok()
+    })
+    .restore(|scope, extensions| {
+        if let Ok(customer) = serde_json::from_str::<Customer>(scope.as_str()) {
+            extensions.insert(customer);
+        }
+    });
+    let own = bench.clone();
+    let pay = idem.resumable(async move |mut op: Operation, axum::Extension(Customer(id))| {
+        let call = async |_| if own.run() == 1 { Err(Fault::unknown("timed out")) } else { Ok(()) };
+        op.effect("charge", Effect::keyed(Duration::from_hours(6)), call).await?;
+        Ok::<_, Problem>(format!("paid by {id}"))
+    });
+    let worker = Worker::new(&bench.store).route("POST /charges", &pay, ());
+    let app = charges(pay).layer(axum::Extension(Customer(7)));
+    assert_eq!(send(&app, keyed("k")).await.status, 503);
+    bench.clock.advance(Worker::GRACE);
+    assert_eq!(worker.pass().await.expect("a pass").settled, 1);
+    assert_eq!((send(&app, keyed("k")).await.text().as_ref(), bench.runs()), ("paid by 7", 2));
+}
+
 #[tokio::test]
 async fn a_replay_has_every_header_but_those_with_names_like_secrets() {
-    let replayed = ["operation-location", "x-payment-id", "x-carbon-footprint", "x-auth-code"];
-    let secret =
-        ["x-jwt", "x-otp", "x-totp-seed", "x-nonce", "x-signature", "x-credential", "x-token", "set-cookie"];
+    let replayed = ["operation-location", "x-payment-id", "x-carbon-footprint", "x-author-id", "x-auth-code"];
+    let secret = [
+        "x-jwt",
+        "x-otp",
+        "x-totp-seed",
+        "x-nonce",
+        "x-signature",
+        "x-credential",
+        "x-token",
+        "x-authorization",
+        "set-cookie",
+    ];
     let bench = Bench::new();
     let idem = bench.idem().keep_header("x-auth-code".parse().expect("a name"));
     let app = bench.app(idem, move |_| (replayed.map(|it| (it, "1")), secret.map(|it| (it, "1")), "paid"));
     for is_replay in [false, true] {
         let got = send(&app, keyed("k")).await;
-        assert_eq!(replayed.map(|name| got.header(name).is_some()), [true; 4]);
-        assert_eq!(secret.map(|name| got.header(name).is_some()), [!is_replay; 8]);
+        assert_eq!(replayed.map(|name| got.header(name).is_some()), [true; 5]);
+        assert_eq!(secret.map(|name| got.header(name).is_some()), [!is_replay; 9]);
+    }
+}
+
+#[tokio::test]
+async fn a_replay_lacks_a_sensitive_header_and_the_trace_of_the_first_request() {
+    let traces =
+        ["x-trace-id", "traceresponse", "x-amzn-trace-id", "x-b3-traceid", "sentry-trace", "server-timing"];
+    let mut marked = http::HeaderValue::from_static("1");
+    marked.set_sensitive(true);
+    let marked = ["x-access-key", "x-voucher"].map(|name| (name, marked.clone()));
+    let bench = Bench::new();
+    let idem = bench.idem().keep_header("x-voucher".parse().expect("a name"));
+    let app = bench.app(idem, move |_| (traces.map(|it| (it, "1")), marked.clone(), "paid"));
+    for is_replay in [false, true] {
+        let got = send(&app, keyed("k")).await;
+        assert_eq!(traces.map(|name| got.header(name).is_some()), [!is_replay; 6]);
+        let key = got.headers.get("x-access-key").map(http::HeaderValue::is_sensitive);
+        assert_eq!((key, got.header("x-voucher")), ((!is_replay).then_some(true), Some("1")));
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_replay_of_actix_web_lacks_a_sensitive_header() {
+    use actix_web::{App, HttpResponse, http::header::HeaderValue, test, web};
+    let idem = idem_http::actix::Idempotency::new(Bench::new().engine, |_| Scope::new("acme").ok());
+    let handler = async || {
+        let mut marked = HeaderValue::from_static("1");
+        marked.set_sensitive(true);
+        HttpResponse::Ok().insert_header(("x-access-key", marked)).finish()
+    };
+    let app = test::init_service(App::new().route("/", web::post().to(idem.at_most_once(handler)))).await;
+    for is_replay in [false, true] {
+        let request = test::TestRequest::post().insert_header(("idempotency-key", "k"));
+        let got = test::call_service(&app, request.to_request()).await;
+        let key = got.headers().get("x-access-key").map(HeaderValue::is_sensitive);
+        assert_eq!(key, (!is_replay).then_some(true));
     }
 }
 

@@ -55,7 +55,7 @@ impl<'a> Url<'a> {
         let (scheme, rest) = url
             .split_once("://")
             .filter(|(scheme, _)| !scheme.contains([':', '=']))
-            .ok_or("not a Postgres URL; use postgres://user@host/database")?;
+            .ok_or("not a Postgres URL; use postgres://host/database")?;
         // A password may have a question mark, and an option may have an `@`.
         let start = rest.split('/').next().unwrap_or_default();
         let is_option = |at: usize| {

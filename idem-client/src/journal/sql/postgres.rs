@@ -149,7 +149,8 @@ impl PostgresJournal {
             // This role may not be the owner, or another process may be faster. Only the outcome counts.
             drop(self.connections.run(Kind::Script, &revocations.join("; "), &[]).await);
         }
-        api_roles::refusal(&list(api_roles::revocations()).await?, &dependants)
+        let left = list(api_roles::revocations()).await?;
+        api_roles::refusal(&left, &dependants, &list(api_roles::grantors()).await?)
             .map_or(Ok(()), |reason| Err(StoreError::new(StoreErrorKind::Invalid, "open").because(reason)))
     }
 

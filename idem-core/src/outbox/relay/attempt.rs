@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use super::{Relay, job::JobAttempt};
 use crate::{
     error::Invalid,
+    event::causes,
     outbox::{
         ClaimedMessage, Outgoing, Publisher,
         queued::{AttemptError, QueuedJob, is_job},
@@ -124,8 +125,8 @@ async fn publish(
     let publishing = AssertUnwindSafe(async { publisher.publish(message).await }).catch_unwind();
     match timeout(within, publishing).await {
         Ok(Ok(Ok(()))) => Ok(()),
-        Ok(Ok(Err(error))) if error.is::<Invalid>() => Err(AttemptError::Dead(error.to_string())),
-        Ok(Ok(Err(error))) => Err(AttemptError::Failed(error.to_string())),
+        Ok(Ok(Err(error))) if error.is::<Invalid>() => Err(AttemptError::Dead(causes(&*error))),
+        Ok(Ok(Err(error))) => Err(AttemptError::Failed(causes(&*error))),
         Ok(Err(_)) => Err(AttemptError::Failed("the publisher panicked".to_owned())),
         Err(_) => Err(AttemptError::Failed(format!("the broker did not acknowledge it within {within:?}"))),
     }

@@ -20,12 +20,14 @@ fn has(role: &str, grantee: &str) -> String {
     format!("CASE WHEN {grantee} = 0 THEN true ELSE pg_has_role({role}, {grantee}, 'USAGE') END")
 }
 
-/// The tables `c` with the grants `a` through which such a role reaches rows. The role may be shut out by the
+/// The tables `c` with the grants `a` on them or their columns, through which such a role reaches rows. The role may be shut out by the
 /// schema, or by row level security without a policy for it.
 fn grants() -> String {
     let (roles, is_granted, is_named) = (roles(), has("api.id", "a.grantee"), has("api.id", "named"));
     format!(
-        "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, aclexplode(c.relacl) a, {roles}
+        "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, {roles},
+    LATERAL (SELECT (aclexplode(c.relacl)).* UNION ALL
+      SELECT (aclexplode(attacl)).* FROM pg_attribute WHERE attrelid = c.oid AND NOT attisdropped) a
   WHERE n.nspname = $1 AND c.relname = ANY (string_to_array($2, ' ')::name[]) AND a.grantee <> c.relowner
     AND {is_granted} AND has_schema_privilege(api.id, n.oid, 'USAGE')
     AND (NOT c.relrowsecurity OR EXISTS (
@@ -41,28 +43,39 @@ pub fn revocations() -> String {
 }
 
 /// Returns the expression for the login roles that would lose all their rights to a table by those statements.
+/// A role of the API is meant to lose them, unless it is the one that asks.
 pub fn dependants() -> String {
     let (grants, roles, is_revoked) = (grants(), roles(), has("api.id", "other.grantee"));
     let (uses_it, has_other) = (has("r.oid", "a.grantee"), has("r.oid", "other.grantee"));
     format!(
         "ARRAY(SELECT DISTINCT r.rolname::text FROM pg_roles r, {grants}
     AND r.rolcanlogin AND NOT r.rolsuper AND {uses_it}
+    AND (r.rolname NOT IN ({NAMES}) OR r.rolname = current_user)
     AND NOT EXISTS (SELECT FROM aclexplode(c.relacl) other
       WHERE {has_other} AND NOT EXISTS (SELECT FROM {roles} WHERE {is_revoked}))
   ORDER BY 1)"
     )
 }
 
+/// Returns the expression for the other roles that have made such grants. The owner's `REVOKE` leaves those.
+pub fn grantors() -> String {
+    format!(
+        "ARRAY(SELECT DISTINCT a.grantor::regrole::text FROM {} AND a.grantor <> c.relowner ORDER BY 1)",
+        grants()
+    )
+}
+
 /// Returns why the tables must not be used, if any of these statements is still needed.
-pub fn refusal(revocations: &[String], dependants: &[String]) -> Option<String> {
+pub fn refusal(revocations: &[String], dependants: &[String], grantors: &[String]) -> Option<String> {
     let first = if dependants.is_empty() {
         String::new()
     } else {
         format!("Give {} grants of their own if they use the tables. ", dependants.join(", "))
     };
+    let also: String = grantors.iter().flat_map(|role| [", and as ", role]).collect();
     (!revocations.is_empty()).then(|| {
         format!(
-            "the role of a public API may use idem's tables. {first}As their owner, run: {}",
+            "the role of a public API may use idem's tables. {first}As their owner{also}, run: {}",
             revocations.join("; ")
         )
     })

@@ -14,7 +14,7 @@ use super::{
     Server,
     probe::{PROBE_TIMEOUT, ServerState},
 };
-use crate::connection::{connecting, statement::message::is_handshake, url::Url};
+use crate::connection::{connecting, statement::message::is_handshake, tls, url::Url};
 
 /// The interval at which the primary is checked.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -44,8 +44,9 @@ const GRACE: Duration = Duration::from_millis(250);
 ///
 /// * `sslmode=require` checks the certificate if there is a file in `sslrootcert` or
 ///   `~/.postgresql/root.crt`. `sslrootcert=system` means `verify-full`, and `allow` means `prefer`.
-/// * If the first TLS handshake fails, `prefer` logs a warning and continues without TLS. rustls refuses the
-///   certificate that Citus generates, and a CA certificate such as `openssl req -x509` creates.
+/// * If a TLS handshake fails, `prefer` continues without TLS only for `localhost` or a loopback address. Any
+///   other host then needs `sslmode=disable` or another certificate. rustls refuses the certificate that Citus
+///   generates, and a CA certificate such as `openssl req -x509` creates.
 /// * sqlx cannot read a service file, which may ask for TLS. So if `PGSERVICE` is set, the URL must have
 ///   `sslmode`.
 /// * sqlx cannot check a revocation list. So idem refuses to connect if it should verify the certificate and
@@ -94,31 +95,35 @@ impl Hosts {
     ///
     /// # Errors
     /// `Unavailable` if no such host responds within 5 s, with the reason of each. `Invalid` if a host
-    /// refuses the user or the database, and no other is the primary.
+    /// refuses the user or the database, and no other is the primary. `Invalid` also if one of several hosts
+    /// is not this machine, the driver does not try TLS, and `sslmode` is not `disable`.
     pub async fn primary(&self) -> Result<PgConnectOptions, StoreError> {
         if !self.are_several() {
             return Ok(self.options.clone());
+        }
+        // `check` sees only the present primary.
+        if self.several.iter().any(|(host, _)| tls::is_skipped(&self.options.clone().host(host))) {
+            return Err(StoreError::new(StoreErrorKind::Invalid, "connect").because(tls::SKIPPED));
         }
         let found = self.search(&self.options, Duration::from_secs(5)).await?;
         drop(found.connection.close().await);
         Ok(found.options)
     }
 
-    /// Connects, and under `sslmode=prefer` again without TLS if the handshake fails, as libpq does. Also
-    /// returns the options that have worked. Not a stable interface.
+    /// Connects, and under `sslmode=prefer` again without TLS if the handshake with a local host fails.
+    /// Also returns the options that have worked. Not a stable interface.
     #[doc(hidden)]
     pub async fn with_or_without_tls<T, F: Future<Output = Result<T, sqlx::Error>> + Send>(
         options: PgConnectOptions,
         connect: impl Fn(PgConnectOptions) -> F + Send,
     ) -> Result<(PgConnectOptions, T), sqlx::Error> {
+        let may_go_without = matches!(options.get_ssl_mode(), PgSslMode::Prefer) && tls::is_local(&options);
         let error = match connect(options.clone()).await {
-            Err(error) if matches!(options.get_ssl_mode(), PgSslMode::Prefer) && is_handshake(&error) => {
-                error
-            }
+            Err(error) if may_go_without && is_handshake(&error) => error,
             connected => return connected.map(|it| (options, it)),
         };
         let without_tls = options.ssl_mode(PgSslMode::Disable);
-        tracing::warn!(%error, "TLS has failed, so sslmode=prefer connects without it");
+        tracing::info!(%error, "TLS has failed on this machine, so sslmode=prefer connects without it");
         connect(without_tls.clone()).await.map(|it| (without_tls, it))
     }
 
@@ -151,11 +156,12 @@ impl Hosts {
                 }
                 Ok(None) => "read-only".to_owned(),
                 Err(error) => {
-                    let reason = error.to_string();
-                    if connecting(error).kind() == StoreErrorKind::Invalid {
+                    let (reason, has_remedy) = (error.to_string(), is_handshake(&error));
+                    let explained = connecting(error);
+                    if explained.kind() == StoreErrorKind::Invalid {
                         kind = StoreErrorKind::Invalid;
                     }
-                    reason
+                    if has_remedy { explained.to_string() } else { reason }
                 }
             };
             if let Some(stored) = reasons.get_mut(index) {
@@ -183,7 +189,9 @@ impl Hosts {
             // The commits of a former primary stall when its standby has been promoted.
             if !state.is_some_and(|it| it.is_writable && !it.is_stalled && it.started == server.started()) {
                 drop(watched.take());
-                match self.search(&server.pool.connect_options(), PROBE_TIMEOUT).await {
+                // The last primary may be a local one that does without TLS.
+                let asked = (*server.pool.connect_options()).clone().ssl_mode(self.options.get_ssl_mode());
+                match self.search(&asked, PROBE_TIMEOUT).await {
                     Ok(Found { options, connection, state }) => {
                         // The application may have changed the password meanwhile.
                         let shared = (*server.pool.connect_options()).clone();

@@ -30,7 +30,7 @@ pub(super) fn remedy(error: &sqlx::Error) -> Option<&'static str> {
     if is_handshake(error) && error.to_string().contains("UnsupportedCertVersion") {
         return Some(
             "the server's certificate has X.509 version 1, as the one that Citus makes, and rustls refuses it: \
-             give the server a certificate of version 3, or use sslmode=prefer on a network that you trust",
+             give the server a certificate of version 3, or use sslmode=disable on a network that you trust",
         );
     }
     if is_handshake(error) && error.to_string().contains("CaUsedAsEndEntity") {
@@ -77,8 +77,9 @@ pub(super) fn described(
         None if matches!(*source, sqlx::Error::Configuration(_)) => {
             error.because("not a Postgres URL; use postgres://user@host/database, and percent-encode a `/` in the password").with_source(source)
         }
-        None if is_handshake(&source) && source.to_string().contains("certificate") => {
-            error.because(format!("{source}; check sslmode and sslrootcert")).with_source(source)
+        None if is_handshake(&source) && (is_connecting || source.to_string().contains("certificate")) => {
+            let advice = "check sslmode and sslrootcert, or use sslmode=disable on a network that you trust";
+            error.because(format!("{source}; {advice}")).with_source(source)
         }
         None if matches!(*source, sqlx::Error::Tls(_)) => {
             error.because(source.to_string()).with_source(source)

@@ -125,3 +125,38 @@ async fn a_grant_to_everybody_counts_once_there_is_such_a_role() {
     let refusal = rig.store.migrate().await.unwrap_err().to_string();
     assert!(refusal.contains("idempotency_key FROM PUBLIC") && refusal.contains("service"), "{refusal}");
 }
+
+#[tokio::test]
+async fn a_grant_on_columns_is_revoked_too() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(format!("{ROLES}; GRANT SELECT (scope) ON idempotency_key TO anon")).await;
+    rig.store.migrate().await.unwrap();
+    let reads = "SELECT has_any_column_privilege('anon', 'idempotency_key', 'SELECT')::int::bigint";
+    assert_eq!(rig.count(reads).await, 0);
+}
+
+#[tokio::test]
+async fn such_a_role_loses_its_grants_although_it_can_log_in() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(format!("{ROLES}; {EXPOSE}; ALTER ROLE authenticated LOGIN")).await;
+    rig.store.migrate().await.unwrap();
+    assert_eq!(exposed(&rig).await, 0);
+}
+
+#[tokio::test]
+async fn the_refusal_names_another_role_that_has_made_the_grant() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(format!(
+        "{ROLES}; GRANT ALL ON idempotency_key TO service WITH GRANT OPTION;
+         SET ROLE service; GRANT SELECT ON idempotency_key TO anon; RESET ROLE"
+    ))
+    .await;
+    let refusal = rig.store.migrate().await.unwrap_err().to_string();
+    let (before, statements) = refusal.trim_end_matches(')').split_once("run: ").unwrap();
+    assert!(before.contains("as service"), "{refusal}");
+    rig.sql(format!("SET ROLE service; {statements}; RESET ROLE")).await;
+    rig.store.migrate().await.unwrap();
+}

@@ -1,0 +1,41 @@
+//! Keeps the secrets of URLs out of the texts that idem stores or logs.
+
+/// Cuts the user, the password and the query of each URL, since clients quote the URL in their errors. An HTTP
+/// URL loses its path too, which is the secret of many webhooks.
+pub(crate) fn without_secrets(text: &str) -> String {
+    let words = text.split_inclusive(|it: char| it.is_whitespace() || it == '"').map(|word| {
+        let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
+        // A query may have these marks too, so they end the URL only at the end of the word.
+        let url = rest.trim_end_matches(|it: char| it.is_whitespace() || "\"'`)>,.:;".contains(it));
+        let after = rest.split_at(url.len()).1;
+        let secret = if scheme.ends_with("http") || scheme.ends_with("https") { "/?#" } else { "?#" };
+        let (kept, cut) = url.split_at(url.find(|it| secret.contains(it)).unwrap_or(url.len()));
+        let cut: String = cut.chars().take(1).chain((cut.len() > 1).then_some('…')).collect();
+        let (authority, path) = kept.split_at(kept.find('/').unwrap_or(kept.len()));
+        let (user, host) = authority.rsplit_once('@').map_or(("", authority), |(_, host)| ("…@", host));
+        format!("{scheme}://{user}{host}{path}{cut}{after}")
+    });
+    words.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_secrets;
+
+    #[test]
+    fn a_url_loses_what_can_be_a_secret() {
+        for (text, cut) in [
+            ("for url (https://a.test/pay?q=(1)&key=sk): closed", "for url (https://a.test/…): closed"),
+            ("postgres://shop:p@ss@db:5432/shop is away", "postgres://…@db:5432/shop is away"),
+            ("{\"url\":\"https://sk:@a.test?key=sk\"}\nwhy?", "{\"url\":\"https://…@a.test?…\"}\nwhy?"),
+            ("https://a.test/users/a@b.test, or a@b.test?", "https://a.test/…, or a@b.test?"),
+            (
+                "redis://cache/0?password=sk http://a.test/ http://a.test#sk",
+                "redis://cache/0?… http://a.test/ http://a.test#…",
+            ),
+        ] {
+            assert_eq!(without_secrets(text), cut);
+            assert_eq!(without_secrets(cut), cut);
+        }
+    }
+}
