@@ -80,3 +80,21 @@ async fn the_command_speaks_of_a_job_and_the_ledger_agrees() {
     assert_eq!(pass().await, [3]);
     assert_eq!(world.idem(&["--check"]).await.code, 0);
 }
+
+#[tokio::test]
+async fn a_job_that_waits_for_a_release_that_reads_its_input_shows_that_cause() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Old {}
+    let world = World::new().await;
+    let message =
+        idem::JobName::<Value>::new("refund").message("k", serde_json::json!({ "only_cents": 300 }));
+    let mut tx = world.pool.begin().await.expect("a transaction");
+    world.store.outbox().add(&mut tx, message.expect("a message")).await.expect("added");
+    tx.commit().await.expect("committed");
+    let old = Job::new(&Engine::new(world.store.clone()), "refund", async |_, _: Old| Ok(()));
+    Relay::without_publisher(world.store.clone()).job(&old).pass().await.expect("a pass");
+    for command in [&[][..], &["jobs"]] {
+        let said = world.idem(command).await.text;
+        assert!(said.contains("failing") && said.contains("the stored input of the job"), "{said}");
+    }
+}

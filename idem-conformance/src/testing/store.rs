@@ -318,10 +318,8 @@ impl Probe for Run {
         });
     }
 
-    fn went_on(&self, error: String) {
-        self.stage.change(|state| {
-            state.blame(format!("the work went on while a call was open, which breaks rule 2: {error}"));
-        });
+    fn mistake(&self, what: String) {
+        self.stage.change(|state| state.blame(what));
     }
 
     async fn commit(

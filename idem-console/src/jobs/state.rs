@@ -5,6 +5,8 @@ use std::{fmt, str::FromStr, time::SystemTime};
 use idem_core::{admin::copy::StoredMessage, error::Invalid};
 use serde::Serialize;
 
+use crate::text::stored_error::Cause;
+
 /// What the message of a job waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -14,7 +16,7 @@ pub enum JobState {
     Scheduled,
     /// The job waits for a relay, or runs for the first time.
     Waiting,
-    /// A try has failed, and a relay tries the job again.
+    /// A try has failed or could not start, and a relay tries the job again.
     Failing,
     /// The message is a dead letter.
     Dead,
@@ -24,12 +26,13 @@ pub enum JobState {
 
 impl JobState {
     pub(crate) fn of(message: &StoredMessage, now: SystemTime) -> Self {
-        // A job that was deferred has an error without a try.
+        // A job that was deferred has an error without a try, and so has one that no relay may start.
+        let is_deferral = |error| Cause::read(&message.topic, error).is_deferral();
         let tries = message.tries - i32::from(message.token.is_some());
         match message {
             StoredMessage { published_at: Some(_), .. } => Self::Done,
             StoredMessage { dead_at: Some(_), .. } => Self::Dead,
-            StoredMessage { error: Some(_), .. } if tries > 0 => Self::Failing,
+            StoredMessage { error: Some(error), .. } if tries > 0 || !is_deferral(error) => Self::Failing,
             _ if message.created_at > now => Self::Scheduled,
             _ => Self::Waiting,
         }

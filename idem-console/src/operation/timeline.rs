@@ -162,6 +162,7 @@ impl Desk {
             _ if has_ended => "has ended, although the last try of its message failed".to_owned(),
             JobState::Scheduled => "is scheduled for this time".to_owned(),
             JobState::Waiting => "waits for a relay".to_owned(),
+            JobState::Failing if message.tries == 0 => format!("cannot start: {error}"),
             JobState::Failing => format!("waits after try {}: {error}", message.tries),
             JobState::Dead => format!("became a dead letter: {error}"),
             JobState::Done => "has ended".to_owned(),

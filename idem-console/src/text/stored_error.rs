@@ -39,6 +39,11 @@ impl<'a> Cause<'a> {
         self.text.starts_with(&ErrorText::LeftOut.to_string())
     }
 
+    /// Returns whether it only says that the job was claimed before its time.
+    pub(crate) fn is_deferral(&self) -> bool {
+        self.text == ErrorText::Early.to_string()
+    }
+
     /// Returns whether `--error` with this text selects the message. A part of the name would match by
     /// chance, and the advice would match every job, so neither counts by itself.
     fn matches(&self, text: &str) -> bool {

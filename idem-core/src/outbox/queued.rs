@@ -19,7 +19,10 @@ use serde_json::value::RawValue;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{ClaimedMessage, Message, Outgoing};
-use crate::{Error, KeyId, KeyStatus, admission::Permit, engine::CrashLock, error::Invalid, store::MAX_SPAN};
+use crate::{
+    Error, KeyId, KeyStatus, admission::Permit, engine::CrashLock, error::Invalid, store::MAX_SPAN,
+    values::error_text::EARLY,
+};
 
 /// The start of a job's content type in every version. The content type is never sealed, so every relay can
 /// tell a job from an event.
@@ -71,7 +74,7 @@ impl AttemptError {
     pub(crate) fn cause(&self) -> &str {
         match self {
             Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause) | Self::NotStarted(cause) => cause,
-            Self::Early(_) => "the job's time has not come yet",
+            Self::Early(_) => EARLY,
         }
     }
 

@@ -105,7 +105,7 @@ impl Run {
 
     /// Checks the whole list before its first call, and returns the results and the open effects of earlier
     /// runs.
-    async fn begin_batch<'a, T: DeserializeOwned + Send>(
+    async fn begin_batch<'a, T: Serialize + DeserializeOwned + Send>(
         &self,
         labels: &[Label<'a>],
         effect: Effect,

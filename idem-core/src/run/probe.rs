@@ -92,7 +92,13 @@ pub(crate) fn refused(run: &Run, error: &Error) {
     if let Some(probe) = &run.claim.probe
         && error.to_string().contains(OPEN)
     {
-        probe.went_on(error.to_string());
+        probe.mistake(format!("the work went on while a call was open, which breaks rule 2: {error}"));
+    }
+}
+
+pub(crate) fn mistake(run: &Run, what: &str) {
+    if let Some(probe) = &run.claim.probe {
+        probe.mistake(what.to_owned());
     }
 }
 

@@ -30,8 +30,8 @@ pub trait Probe: Debug + Send + Sync {
     /// returned a value. A closure that is dropped has no such report.
     fn call_ends(&self, _effect: &str, _is_final_value: bool) {}
 
-    /// Reports that the work has tried to end the operation, or to make another call, while a call was open.
-    fn went_on(&self, _error: String) {}
+    /// Reports a mistake of the work that has to fail the test, even if the work hides its error.
+    fn mistake(&self, _what: String) {}
 
     /// Wraps the commit of the step named `step`, or of the response if there is no name.
     async fn commit(

@@ -14,7 +14,11 @@ pub enum ErrorText {
     LeftOut,
     /// What `ErrorKind::EffectUnknown` says before the error of the call.
     MayBeDone,
+    /// The error of a job that a relay has claimed before its time.
+    Early,
 }
+
+pub(crate) const EARLY: &str = "the job's time has not come yet";
 
 impl fmt::Display for ErrorText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -23,6 +27,7 @@ impl fmt::Display for ErrorText {
             Self::Sealed => " is sealed with the key ",
             Self::LeftOut => "the job is not done, and its cause is left out because of encryption",
             Self::MayBeDone => "the effect may have been done",
+            Self::Early => EARLY,
         })
     }
 }
@@ -39,6 +44,7 @@ mod tests {
             ErrorText::LeftOut.to_string(),
             "the job is not done, and its cause is left out because of encryption"
         );
+        assert_eq!(ErrorText::Early.to_string(), "the job's time has not come yet");
         assert_eq!(ErrorText::MayBeDone.to_string(), "the effect may have been done");
         let sealed = SealedValue { field: "message", key_id: "3fa9c1d2".to_owned() };
         assert_eq!(sealed.to_string(), "the message is sealed with the key 3fa9c1d2");

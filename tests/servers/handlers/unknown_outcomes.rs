@@ -173,3 +173,13 @@ async fn a_job_that_returns_not_paid_after_an_error() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_job_whose_result_changes_in_json_fails_although_the_test_ignores_its_error() {
+    rejected(memory().await, "…is not read back from JSON unchanged", async |trial| {
+        let job = Job::new(&trial.engine(), "payout", async |_: Operation, ()| Ok(Some(())));
+        drop(trial.run(|| job.run("k", ())).await);
+        Ok(())
+    })
+    .await;
+}

@@ -36,6 +36,8 @@ on_this_store! {
     an_input_that_only_a_newer_release_reads_waits_for_that
     in_a_rolling_deploy_no_member_of_an_input_is_dropped
     an_input_that_is_only_written_in_another_way_runs
+    the_message_of_a_job_that_has_ended_needs_no_release_that_reads_its_input
+    the_largest_input_fits_into_a_message
     after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_order_key
     a_job_whose_operation_has_failed_becomes_a_dead_letter_since_no_worker_runs_it
     a_job_in_doubt_becomes_a_dead_letter_only_if_the_relay_skips_those
@@ -175,6 +177,35 @@ async fn an_input_that_is_only_written_in_another_way_runs<S: TestStore>() {
     }
     shop.later(&shop.relay().job(&job)).await;
     assert_eq!(shop.states().await, [Ended, Waits { tries: 0 }, Waits { tries: 0 }]);
+}
+
+async fn the_message_of_a_job_that_has_ended_needs_no_release_that_reads_its_input<S: TestStore>() {
+    #[derive(Serialize, Deserialize)]
+    struct Old {}
+    let shop = Shop::<S>::open().await;
+    let engine = Engine::new(shop.store.clone());
+    let old = Job::<Old, ()>::new(&engine, "refund", async |_, _| panic!("it ran"));
+    let new = Job::new(&engine, "refund", async |_, _: serde_json::Value| Ok(()));
+    let input = serde_json::json!({ "only_cents": 300 });
+    for key in ["same", "other", "cancelled", "open"] {
+        shop.emit(name_of(&new).message(key, input.clone()).unwrap()).await;
+    }
+    new.run("same", input).await.unwrap();
+    new.run("other", serde_json::json!({})).await.unwrap();
+    assert!(matches!(new.cancel("cancelled").await, Ok(idem::KeyStatus::Cancelled)));
+    shop.later(&shop.relay().job(&old)).await;
+    assert_eq!(shop.states().await, [Ended, Dead, Ended, Waits { tries: 0 }]);
+}
+
+async fn the_largest_input_fits_into_a_message<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
+    let job = Job::new(&Engine::new(shop.store.clone()), &"\"".repeat(240), async |_, lines: String| {
+        Ok(lines.len())
+    });
+    let (key, lines) = ("\"".repeat(1000), "x".repeat(999_998));
+    shop.emit(name_of(&job).message(&key, lines.clone()).unwrap()).await;
+    shop.later(&shop.relay().job(&job)).await;
+    assert_eq!((shop.states().await, job.run(key, lines).await.unwrap()), (vec![Ended], 999_998));
 }
 
 async fn after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_order_key<S: TestStore>() {
