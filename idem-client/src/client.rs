@@ -177,7 +177,8 @@ impl Client {
     /// For each account that signs in, call this on a clone of the client, record through that clone, and let `add`
     /// use only that account's token.
     ///
-    /// An error ends the call with `Unsendable`. Its text is in that error and in the log. The intent stays in the journal.
+    /// An error ends the call with `Unsendable`. Its text is in that error and in the log, with only the host of
+    /// an HTTP URL. The intent stays in the journal.
     #[must_use]
     pub fn each_attempt(
         self,
@@ -226,8 +227,8 @@ impl Client {
     /// outcome of each with its name.
     ///
     /// Call it when a process starts, because a crash may have interrupted some, and then every few minutes. It leaves out intents that are
-    /// recorded meanwhile. **It neither sends nor reports those that are [too old](Self::too_old),** and only logs
-    /// their number. It does not wait for the `Retry-After` that an earlier call has got.
+    /// recorded meanwhile. It sends none that is [too old](Self::too_old), and reports each of those in every call, until you
+    /// have [looked it up](Intent::needs_look_up). It does not wait for the `Retry-After` that an earlier call has got.
     ///
     /// ```no_run
     /// # async fn example(client: idem_client::Client) -> Result<(), idem_client::Error> {
@@ -235,6 +236,7 @@ impl Client {
     ///
     /// client.resume(|name, sent| match sent {
     ///     Ok(Sent::Answered(answer)) => println!("{name}: {}", answer.status()),
+    ///     Ok(Sent::Unknown(intent)) if intent.needs_look_up() => eprintln!("{name}: look it up"),
     ///     Ok(Sent::Unknown(_)) => {} // the next call sends it again
     ///     Err(error) => eprintln!("{name}: {error}"),
     /// })
@@ -255,7 +257,9 @@ impl Client {
         // An intent whose server does not answer must not hold up the others.
         let once = self.0.retry.failures(1).within(self.0.retry.attempt_within);
         let (once, begun) = (self.clone().retry(once), self.0.journal.now());
-        let (mut unfinished, mut sending) = (self.unfinished(), FuturesUnordered::new());
+        let (mut unfinished, mut sending) =
+            (Intents::new(Arc::clone(&self.0), None), FuturesUnordered::new());
+        let mut too_old = 0_usize;
         let mut is_last = false;
         loop {
             while !is_last && sending.len() < AT_ONCE {
@@ -275,6 +279,10 @@ impl Client {
                 };
                 match next {
                     Ok(Some(intent)) if intent.entry.recorded_at > begun => {}
+                    Ok(Some(intent)) if intent.needs_look_up() => {
+                        too_old += 1;
+                        report(unfinished.last(), Ok(crate::Sent::Unknown(intent)));
+                    }
                     Ok(Some(intent)) => {
                         let (once, name) = (&once, intent.name().to_owned());
                         sending.push(async move { (name, once.send(intent).await) });
@@ -293,9 +301,9 @@ impl Client {
                 "intents without a response wait for a client of their own account"
             );
         }
-        if unfinished.left_out > 0 {
+        if too_old > 0 {
             tracing::warn!(
-                intents = unfinished.left_out,
+                intents = too_old,
                 "intents without a response are too old to be sent again, and may have happened; see `Client::too_old`"
             );
         }
@@ -305,7 +313,7 @@ impl Client {
     /// Goes through all intents that have no response and may still be sent. [`resume`](Self::resume) sends
     /// them.
     pub fn unfinished(&self) -> Intents {
-        Intents::new(Arc::clone(&self.0), false)
+        Intents::new(Arc::clone(&self.0), Some(false))
     }
 
     /// Goes through the intents without a response that are never sent again: their servers may have
@@ -314,7 +322,7 @@ impl Client {
     /// They get no new key, because the operation may have happened. Look the operation up, then [`settle`](Self::settle) or
     /// [`forget`](Self::forget) the intent.
     pub fn too_old(&self) -> Intents {
-        Intents::new(Arc::clone(&self.0), true)
+        Intents::new(Arc::clone(&self.0), Some(true))
     }
 
     /// Ends an intent with the response that you found out. Every later call with its name gets this

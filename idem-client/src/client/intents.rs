@@ -15,18 +15,17 @@ const PAGE: usize = 1000;
 /// [`Client::unfinished`](crate::Client::unfinished) and [`Client::too_old`](crate::Client::too_old) create it.
 pub struct Intents {
     core: Arc<Core>,
-    too_old: bool,
+    /// Whether it has the intents that are too old, or the others. `None` has both.
+    too_old: Option<bool>,
     names: VecDeque<String>,
     last: String,
-    /// The number of intents without a response that belong to the other list.
-    pub(super) left_out: usize,
-    /// The number of those that belong to other accounts.
+    /// The number of intents without a response that belong to other accounts.
     pub(super) of_others: usize,
 }
 
 impl Intents {
-    pub(super) fn new(core: Arc<Core>, too_old: bool) -> Self {
-        Self { core, too_old, names: VecDeque::new(), last: String::new(), left_out: 0, of_others: 0 }
+    pub(super) fn new(core: Arc<Core>, too_old: Option<bool>) -> Self {
+        Self { core, too_old, names: VecDeque::new(), last: String::new(), of_others: 0 }
     }
 
     /// The name of the intent that [`next`](Self::next) returned or could not read last.
@@ -55,11 +54,11 @@ impl Intents {
                 self.of_others += 1;
                 continue;
             }
-            if entry.is_too_old(self.core.journal.now()) == self.too_old {
-                let doubt = self.too_old.then_some(Doubt::TooOld);
+            let is_too_old = entry.is_too_old(self.core.journal.now());
+            if self.too_old.is_none_or(|wanted| wanted == is_too_old) {
+                let doubt = is_too_old.then_some(Doubt::TooOld);
                 return Ok(Some(Intent { doubt, ..Intent::of(entry) }));
             }
-            self.left_out += 1;
         }
     }
 }

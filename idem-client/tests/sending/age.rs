@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idem_client::{Doubt, ErrorKind, Host, Retry, StoredResponse, retry::Failed};
+use idem_client::{Doubt, ErrorKind, Host, Retry, Sent, StoredResponse, retry::Failed};
 use tokio::time::advance;
 
 use crate::{Rig, SECOND, all, wire::Reply::Fails};
@@ -42,6 +42,17 @@ async fn after_25_hours_nothing_is_sent_and_no_key_is_drawn() {
     rig.client.settle(listed, StoredResponse::new(201, "found").expect("a status")).await.expect("settled");
     assert_eq!(rig.answer().await, 201);
     assert!(all(rig.client.too_old()).await.is_empty());
+    assert_eq!(rig.wire.calls().len(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn resume_reports_an_intent_that_is_too_old_and_does_not_send_it() {
+    let rig = sent_and_forgotten().await;
+    advance(25 * HOUR).await;
+    let mut reported = Vec::new();
+    rig.client.resume(|_, sent| reported.push(sent)).await.expect("resumed");
+    let [Ok(Sent::Unknown(intent))] = &reported[..] else { panic!("{reported:?}") };
+    assert_eq!((intent.doubt(), intent.needs_look_up()), (Some(Doubt::TooOld), true));
     assert_eq!(rig.wire.calls().len(), 10);
 }
 
@@ -123,7 +134,7 @@ async fn only_answered_entries_are_swept() {
     let rig = sent_and_forgotten().await;
     let other = crate::draft();
     let intent = rig.client.record("charge order 43", other).await.expect("recorded");
-    assert!(matches!(rig.client.send(intent).await, Ok(idem_client::Sent::Answered(_))));
+    assert!(matches!(rig.client.send(intent).await, Ok(Sent::Answered(_))));
     advance(100 * HOUR).await;
     assert_eq!(rig.client.sweep(200 * HOUR).await.expect("swept"), 0);
     assert_eq!(rig.client.sweep(99 * HOUR).await.expect("swept"), 1);

@@ -58,7 +58,7 @@ impl Idempotency {
     ///
     /// | the response | why it is not kept |
     /// |---|---|
-    /// | is a redirect | It may also report a failure. A client that follows a 307 with the same key gets 422, so move a route with 308. |
+    /// | is a redirect, also by htmx's `HX-Redirect` or `HX-Location` | It may also report a failure. A client that follows a 307 with the same key gets 422, so move a route with 308. |
     /// | is a stream, breaks, or is larger than 1 MiB | A replay would lack a part of it. |
     /// | has `Cache-Control: no-store` | It may hold a secret. |
     /// | has extensions | A middleware may render them. actix-web cannot tell, so there the response is kept, and its replay lacks them. |

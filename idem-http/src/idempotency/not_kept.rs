@@ -24,7 +24,7 @@ impl Reason {
         let is_whole = matches!(ending, Ending::Answer(response) if response.size() <= limit);
         let reasons = [
             (!is_whole, Self::Body),
-            (parts.status.is_redirection(), Self::Redirect),
+            (is_redirect(parts), Self::Redirect),
             (has_extensions, Self::Extensions),
             (forbids_storing(&parts.headers), Self::NoStore),
         ];
@@ -46,6 +46,12 @@ impl Reason {
             ),
         }
     }
+}
+
+/// htmx redirects with a header in a 2xx.
+fn is_redirect(parts: &Parts) -> bool {
+    parts.status.is_redirection()
+        || ["hx-redirect", "hx-location"].iter().any(|it| parts.headers.contains_key(*it))
 }
 
 fn forbids_storing(headers: &HeaderMap) -> bool {

@@ -47,7 +47,7 @@ pub enum Rejection {
     /// 400: the value that was sent is not a valid key.
     #[error("the idempotency key is malformed: {0}")]
     MalformedKey(Invalid),
-    /// 400: the request body is incomplete. Nothing was claimed.
+    /// 408: the request body is incomplete. This attempt has claimed nothing, but an earlier one may have charged.
     #[error("the request body is incomplete")]
     IncompleteBody,
     /// 413: the request body is too large. Nothing was claimed.
@@ -154,7 +154,8 @@ impl Rejection {
     /// Returns the default status.
     pub const fn status(&self) -> StatusCode {
         match self {
-            Self::MissingKey | Self::MalformedKey(_) | Self::IncompleteBody => StatusCode::BAD_REQUEST,
+            Self::MissingKey | Self::MalformedKey(_) => StatusCode::BAD_REQUEST,
+            Self::IncompleteBody => StatusCode::REQUEST_TIMEOUT,
             Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::EarlyData => StatusCode::TOO_EARLY,
             Self::InProgress { .. } | Self::InDoubt { .. } => StatusCode::CONFLICT,
@@ -203,7 +204,7 @@ impl Rejection {
             }
             Self::MalformedKey(why) => return format!("{why}.").into(),
             Self::IncompleteBody => {
-                "The request body is incomplete. Nothing was done. Send the whole request again."
+                "The request body is incomplete. Nothing was done by this attempt. Send the whole request again with the same key."
             }
             Self::BodyTooLarge { limit: Some(limit) } => {
                 return format!("The request body is too large. Send at most {limit} bytes.").into();

@@ -73,6 +73,9 @@ pub(super) const IN_INSTANT: &str = "message.due_at = 'epoch'::timestamptz + $6 
 /// `EXISTS` and a key that most rows have, the planner would search the whole table for each message.
 /// `first_of_key` is joined, so that the server remembers it for each key.
 ///
+/// The claim's commit waits for the disk, and so for the commits of its messages. The application may have made
+/// those without waiting, and a crash would then undo an order whose event is published.
+///
 /// The result identifies the server, so that a standby can confirm the first claim after a restart behind a
 /// pooler. On Citus it does not, since a Citus worker would identify itself.
 pub(super) fn claim(outbox: &str, form: Form, is_in_range: &str) -> String {
@@ -139,7 +142,7 @@ claimed AS (
     (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
 SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
   claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
-  claimed.delay{backend}
+  claimed.delay, {DURABLE} AS durable{backend}
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id")
 }
 

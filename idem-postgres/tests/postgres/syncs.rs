@@ -6,6 +6,7 @@ use idem_core::{
     BoxError, Effect, Engine, Job, KeyStore as _, Operation, Policy, StoredResponse,
     admin::Admin as _,
     engine::{Answer, Completed},
+    outbox::{MemoryPublisher, Message, Relay},
     store::Origin,
 };
 use idem_postgres::PostgresStore;
@@ -291,4 +292,27 @@ async fn a_server_that_syncs_no_commit_forgets_no_payment_in_a_crash() {
         let again = Engine::new(rig.another(2).await).run(id("k"), print(1), &Policy::default(), pay).await;
         assert!(matches!(again, Ok(Answer::Replayed(_))), "{again:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_syncs_no_commit_forgets_no_order_whose_event_is_published() {
+    let server = Postgres::builder().setting("autovacuum", "off").setting("bgwriter_lru_maxpages", "0");
+    let server = server.setting("synchronous_commit", "off").start().await;
+    let rig = Rig::on(&server, 4, patient()).await;
+    rig.sql("CREATE TABLE paid_orders (id int)").await;
+    rig.sql("CHECKPOINT").await;
+    let writer = rig.count("SELECT pid::bigint FROM pg_stat_activity WHERE backend_type = 'walwriter'").await;
+    assert!(Command::new("sh").args(["-c", &format!("kill -STOP {writer}")]).status().unwrap().success());
+    let mut tx = rig.direct.begin().await.unwrap();
+    sqlx::query("INSERT INTO paid_orders VALUES (1)").execute(&mut *tx).await.unwrap();
+    rig.store.outbox().add(&mut tx, Message::json("order.paid", &1).unwrap()).await.unwrap();
+    tx.commit().await.unwrap();
+    let (publisher, _received) = MemoryPublisher::bounded(1);
+    assert_eq!(Relay::new(rig.store.clone(), publisher).pass().await.unwrap().published, 1);
+    server.kill().await;
+    server.start().await;
+    let store = rig.another(2).await;
+    let orders =
+        sqlx::query_scalar::<_, i64>("SELECT count(*) FROM paid_orders").fetch_one(store.pool()).await;
+    assert_eq!(orders.unwrap(), 1);
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     Router,
     body::Body,
-    http::Request,
+    http::{Request, StatusCode},
     response::Redirect,
     routing::{get, post},
 };
@@ -124,6 +124,20 @@ async fn each_is_counted_by_its_route_and_not_as_a_failure() {
     }
     counts.sort();
     assert_eq!(counts, ["POST /a redirect 2", "POST /b redirect 1", "not_kept 3"]);
+}
+
+#[tokio::test]
+async fn a_redirect_of_htmx_is_not_replayed() {
+    for name in ["hx-redirect", "hx-location"] {
+        let layer = wrapper(Engine::new(MemoryStore::new())).layer().repeatable();
+        let form = post(async move || (StatusCode::NO_CONTENT, [(name, "/confirm")]));
+        let router = Router::new().route("/a", form).route_layer(layer);
+        for _ in 0..2 {
+            let response = router.clone().oneshot(request("/a", "k")).await.unwrap();
+            assert_eq!(response.headers()["idempotent-replayed"], "false", "{name}");
+            assert_eq!(response.headers()[name], "/confirm");
+        }
+    }
 }
 
 async fn crash_test_of_a_form(provider_key: fn() -> String) {

@@ -80,6 +80,7 @@ fn the_usual_answers_of_each_server() {
         (401, "json", ECHO, "IIIII IIIII"),
         (402, "card", NONE, "FFFFF ILFLL"),
         (403, "json", STRIPE_NO, "IFFFF IIIII"),
+        (408, "incomplete-body", NONE, "RRRRR RRRRR"),
         (409, "json", NONE, "FWWWL IWWWL"),
         (409, "json", STRIPE_NO, "FWLWL IWLWL"),
         (409, "in-doubt", STRIPE_NO, "WWWWW WWWWW"),

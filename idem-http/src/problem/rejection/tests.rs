@@ -13,7 +13,7 @@ fn causes() -> Vec<(Rejection, u16, &'static str, Option<&'static str>)> {
     vec![
         (Rejection::MissingKey, 400, "missing-key", None),
         (Rejection::MalformedKey(malformed), 400, "malformed-key", None),
-        (Rejection::IncompleteBody, 400, "incomplete-body", None),
+        (Rejection::IncompleteBody, 408, "incomplete-body", None),
         (Rejection::BodyTooLarge { limit: Some(7) }, 413, "body-too-large", None),
         (Rejection::EarlyData, 425, "early-data", None),
         (Rejection::InProgress { retry_after: wait }, 409, "in-progress", Some("1")),

@@ -481,7 +481,7 @@ claimed AS (
     (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
 SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
   claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
-  claimed.delay
+  claimed.delay, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
 
@@ -524,7 +524,7 @@ claimed AS (
     (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
 SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
   claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
-  claimed.delay
+  claimed.delay, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
 
@@ -567,7 +567,7 @@ claimed AS (
     (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
 SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
   claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
-  claimed.delay
+  claimed.delay, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
 
@@ -1646,7 +1646,7 @@ claimed AS (
     (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
 SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
   claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
-  claimed.delay,
+  claimed.delay, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
   pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
@@ -1690,7 +1690,7 @@ claimed AS (
     (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
 SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
   claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
-  claimed.delay,
+  claimed.delay, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
   pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
@@ -1734,7 +1734,7 @@ claimed AS (
     (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
 SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
   claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
-  claimed.delay,
+  claimed.delay, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
   pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;

@@ -101,3 +101,11 @@ BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it (NULL, NULL, NULL
 --> synchronous_commit
 --> on
 --> remote_apply
+
+PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[], text[], text[]) AS outbox_claim | citus_outbox_claim;
+INSERT INTO outbox (id, due_at) VALUES (id(1), in_hours(-1));
+BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it (id(9), span(2), 2, false, '{}', 0, '{}', '{}', '{}', '{}', NULL); SHOW synchronous_commit; ROLLBACK; --
+BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it (id(9), span(2), 2, false, '{}', 0, '{}', '{}', '{}', '{}', NULL); SHOW synchronous_commit; ROLLBACK;
+--> synchronous_commit
+--> on
+--> remote_apply
