@@ -48,7 +48,7 @@ where
     let encoded = message.encode_to_vec();
     let same = Fingerprint::of(method).body(&encoded).finish();
     let mut prepared = engine.prepare(id, same, policy).route(method.to_owned()).wait(WAIT);
-    // A message of over 256 KiB is not stored, so only its client can resume it.
+    // A message of over 1.5 MiB is not stored, so only its client can resume it.
     if let Ok(stored) = StoredRequest::new(method, encoded) {
         prepared = prepared.store_request(stored);
     }

@@ -11,8 +11,8 @@ pub(super) async fn check(connection: &mut SqliteConnection) -> Result<(), Failu
         return Ok(());
     }
     Err(Failure::invalid(format!(
-        "SQLite {version} has the WAL-reset bug, which can lose commits: update libsqlite3-sys to 0.37 or later, or \
-         the dependency that `cargo tree -i libsqlite3-sys` names. Or move the keys to Postgres with `idem copy`, \
+        "SQLite {version} has the WAL-reset bug, which can lose commits: update libsqlite3-sys to 0.37 or later \
+         (0.38.2 with `bundled-sqlcipher`), or the dependency that `cargo tree -i libsqlite3-sys` names. Or move the keys to Postgres with `idem copy`, \
          and never to an empty store"
     )))
 }

@@ -174,7 +174,7 @@ impl<T: Transaction> OtherDriverTx<T> {
         if self.is_guarded {
             let timed_out = sleep(self.connections.call_timeout());
             let sent = self.send_text::<IgnoredAny>(sql, Texts::default(), timed_out).await;
-            sent.map_err(|failure| failure.into_error(call))?;
+            sent.map_err(|failure| super::guard_error(failure, call))?;
         }
         Ok(())
     }

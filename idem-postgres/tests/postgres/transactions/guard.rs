@@ -12,7 +12,8 @@ use crate::rig::{Rig, id, patient, pool_to, print};
 #[tokio::test]
 async fn a_commit_or_a_rollback_of_other_code_neither_doubles_nor_loses_a_row() {
     for opened in ["begin", "begin_in", "step"] {
-        for end in ["COMMIT", "ROLLBACK", "COMMIT; BEGIN", "ROLLBACK; BEGIN", "COMMIT AND CHAIN"] {
+        for end in ["COMMIT", "ROLLBACK", "COMMIT; BEGIN", "ROLLBACK; BEGIN", "COMMIT AND CHAIN", "CLOSE ALL"]
+        {
             let shop = Shop::new().await;
             let order = async |end: &'static str| {
                 let work = async move |store: PostgresStore, mut op| {
@@ -37,6 +38,7 @@ async fn a_commit_or_a_rollback_of_other_code_neither_doubles_nor_loses_a_row() 
             };
             let ran = order(end).await;
             assert_eq!((executed(&ran), shop.orders().await), (false, 0), "{opened}, {end}: {ran:?}");
+            assert!(end != "CLOSE ALL" || format!("{ran:?}").contains(end), "{opened}: {ran:?}");
             let retry = order("SELECT 1").await;
             assert_eq!((executed(&retry), shop.orders().await), (true, 1), "{opened}, {end}: {retry:?}");
         }
