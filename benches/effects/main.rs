@@ -6,6 +6,8 @@
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
+mod resumed;
+
 use std::time::Duration;
 
 use figures::{Spread, take_turns};
@@ -69,6 +71,7 @@ async fn measure(plan: Plan) {
             }
         }
     }
+    resumed::measure(plan.rounds, 1000).await;
 }
 
 /// The position of the server's WAL, in KB.
