@@ -2,7 +2,7 @@
 
 use figures::shop::Shop;
 use idem::{admin::Search, outbox::OutboxStore};
-use idem_console::{__command::Found, Desk, Ruling};
+use idem_console::{__command::Matches, Desk, Ruling};
 use tokio::time::Instant;
 
 pub(crate) async fn measure(name: &str, store: impl Search + OutboxStore, records: u32) {
@@ -12,8 +12,8 @@ pub(crate) async fn measure(name: &str, store: impl Search + OutboxStore, record
     println!("\n{name}, {records} records and {doubts} doubts: ms");
 
     let began = Instant::now();
-    let found = Found::operations(&desk, &shop.doubt.provider_key("charge").hex(), true).await;
-    let case = found.expect("a search").items.pop().expect("the doubt");
+    let found = Matches::of(&desk, &shop.doubt.provider_key("charge").hex(), true).await;
+    let case = found.expect("a search").cases.pop().expect("the doubt");
     println!("    {:<42} {:>7}", "find the provider key of a doubt", began.elapsed().as_millis());
 
     let ruling = desk.settle(&case, &[("charge".to_owned(), None)], false).await.expect("a ruling");

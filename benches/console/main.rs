@@ -129,6 +129,7 @@ fn pages(shop: &Shop) -> Vec<Page> {
         find("find the provider key of a doubt", &doubt.provider_key("charge").hex(), "/operation/"),
         find("find the provider key of a recent charge", &recent.provider_key("charge").hex(), "/operation/"),
         find("find the id of a recent charge", &format!("ch_{}", shop.records - 998), "/operation/"),
+        find("find a line of a log", &format!("ERROR failed key={}", old.id.key().as_str()), "1 found"),
         find("find a text that none has", "nothing", "0 found"),
         find("find a provider key that none has", &"0".repeat(32), "0 found"),
     ]
@@ -154,5 +155,10 @@ async fn view(app: &Router, path: &str, form: &str) -> String {
     request.headers_mut().insert("sec-fetch-site", "same-origin".parse().expect("a value"));
     let (head, body) = app.clone().oneshot(request).await.expect("a response").into_parts();
     let body = to_bytes(body, usize::MAX).await.expect("a body");
+    if let Some(results) = head.headers.get("location").and_then(|it| it.to_str().ok())
+        && results.starts_with("/found")
+    {
+        return Box::pin(view(app, results, "")).await;
+    }
     String::from_utf8_lossy(head.headers.get("location").map_or(&body, |it| it.as_bytes())).into_owned()
 }

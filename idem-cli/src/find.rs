@@ -3,10 +3,9 @@
 use std::fmt::Write as _;
 
 use idem_console::{
-    __command::{Found, JOBS_APART, JobLine, Line},
+    __command::{Found, Gap, JOBS_APART, JobLine, Line, Matches},
     Case, Desk,
 };
-use idem_core::admin::Notes;
 
 use crate::{
     Output, exit, input, list,
@@ -16,6 +15,8 @@ use crate::{
 
 const NO_RECORD: &str =
     "No record has this name, operation or key. Ended operations are deleted after their retention.\n";
+
+const NONE_WAITS: &str = "No operation that waits has its reference, key or account in this text.\n";
 
 const ENDED_NEWEST_ONLY: &str = "Their references, provider keys, results and responses are searched only in \
     the 300,000 newest records.\nEncrypted ones are searched only with their keyring.\n";
@@ -28,23 +29,25 @@ const NEWEST_ONLY: &str = "References, provider keys, results and responses are 
 
 pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
     let lines = if text == "-" { input::log()? } else { text.to_owned() };
-    let Found { items: cases, warnings, .. } = Found::operations(desk, &lines, true).await?;
+    let found = Matches::of(desk, &lines, true).await?;
+    let (cases, warnings) = (&found.cases, found.gaps.iter().map(Gap::to_string).collect::<Vec<_>>());
     let code = if cases.is_empty() { exit::NOT_FOUND } else { exit::DONE };
     if json {
         log_warnings(&warnings);
         return Ok((json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>())?.0, code));
     }
-    let jobs = JobLine::beside(desk, &lines, &cases).await;
-    let account = Found::of_account(desk, &lines, &cases).await;
+    let jobs = JobLine::beside(desk, &lines, cases).await.worded();
+    let account = Found::of_account(desk, &lines, cases).await.worded();
     let warnings = one_per_line(&[warnings, jobs.warnings.clone()].concat(), ".");
     let mut others = section_of_account(&account);
     if !jobs.items.is_empty() {
         writeln!(others, "Queued jobs:\n{}", table_of_jobs(&jobs.items))?;
     }
-    let is_content_searched = Found::searches_content(&lines);
+    let is_content_searched = Matches::searches_content(&lines);
     if cases.is_empty() {
         let absent = match (account.items.is_empty(), is_content_searched) {
             (false, _) => String::new(),
+            _ if found.gaps.iter().any(|gap| matches!(gap, Gap::UntriedWords(_))) => NONE_WAITS.to_owned(),
             (true, false) => NO_RECORD.to_owned(),
             (true, true) => format!("{NO_RECORD}{ENDED_NEWEST_ONLY}{WHOLE_REFERENCE}"),
         };
@@ -52,7 +55,7 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
     }
     let rows = cases.iter().map(|case| {
         let mut line = Line::of(case);
-        line.twin = case.twin_among(&cases);
+        line.twin = case.twin_among(cases);
         let note = line.note();
         let summary = line.summary;
         let status = summary.status.map(|status| status.to_string());
@@ -62,12 +65,12 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
             summary.created_at,
             jobs.state_of(case).to_owned(),
             none(status),
+            found.why(case).to_owned(),
             none(note),
         ]
     });
-    let note =
-        if cases.iter().any(|case| has_as_part_of_reference(case, text)) { WHOLE_REFERENCE } else { "" };
-    let records = table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows);
+    let note = if found.has_part_of_reference() { WHOLE_REFERENCE } else { "" };
+    let records = table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "MATCH", "NOTE"], rows);
     let limits = if is_content_searched { NEWEST_ONLY } else { "" };
     Ok((format!("{records}\n{others}{limits}{note}{warnings}"), code))
 }
@@ -81,10 +84,4 @@ fn section_of_account(account: &Found<Line>) -> String {
         "Operations of the account with this id:\n{}{warnings}{JOBS_APART}.\n\n",
         list::table_of(&account.items)
     )
-}
-
-fn has_as_part_of_reference(case: &Case, text: &str) -> bool {
-    let notes = Notes::of(&case.record);
-    let mut references = case.effects().into_iter().filter_map(|effect| notes.reference(&effect.name));
-    references.any(|reference| reference != text && reference.contains(text))
 }

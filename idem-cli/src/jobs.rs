@@ -118,6 +118,10 @@ pub(crate) fn describe(lines: &[JobLine], idem: &str) -> Result<String, fmt::Err
             writeln!(text, "To settle it:     {idem} show {}", it.label())?;
             continue;
         }
+        if it.is_stopped {
+            writeln!(text, "To lift the stop: {idem} show {}", it.label())?;
+            continue;
+        }
         if matches!(it.state, JobState::Failing | JobState::Dead) {
             writeln!(text, "To try it again:  {idem} jobs retry {}", it.id)?;
         }

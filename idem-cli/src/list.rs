@@ -17,6 +17,9 @@ use crate::{
     table::{line, table},
 };
 
+const NO_SCOPE: &str = "No operation matches. A scope is compared as a whole, and a tuple is JSON, such as \
+    '[\"Customer\",\"a3\"]'. `idem list --reveal` shows the scopes. Ended operations are deleted after their retention.\n";
+
 pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
     let [state, route, since, until, cursor] =
         [list.state, list.route, list.since, list.until, list.cursor].map(Option::unwrap_or_default);
@@ -47,6 +50,9 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
     let next = next.map(|(cursor, _)| cursor);
     if json {
         return json_lines(&json!({ "operations": lines, "next_cursor": next }));
+    }
+    if lines.is_empty() && query.scope.is_some() {
+        return Ok((NO_SCOPE.to_owned(), exit::DONE));
     }
     if lines.is_empty() {
         return Ok((

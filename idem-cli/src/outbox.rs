@@ -1,7 +1,7 @@
 //! The dead letters of the outbox.
 
 use idem_console::{
-    __command::{Found, JobCounts, LetterGroup},
+    __command::{Found, JobAction, JobCounts, LetterGroup, Selection},
     Desk,
 };
 use serde_json::json;
@@ -23,7 +23,7 @@ const MASKED: &str =
 pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json: bool) -> Output {
     let topic = which.topic.as_deref();
     // An action with `--limit` takes the first letters of the groups in JSON.
-    let Found { items: groups, warnings, .. } = if json || action.is_some() {
+    let Found { items: groups, mut warnings, .. } = if json || action.is_some() {
         LetterGroup::all(desk, topic, &which.error).await?
     } else {
         LetterGroup::by_cause(desk, topic, &which.error).await?
@@ -31,12 +31,13 @@ pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json
     let Some(action) = action else { return list(&groups, &warnings, which, json) };
     let all = groups.iter().flat_map(|group| &group.letters.ids);
     let ids: Vec<_> = all.take(which.limit.unwrap_or(usize::MAX)).cloned().collect();
+    let change = if matches!(action, Action::Retry) { JobAction::Retry } else { JobAction::Discard };
+    let selection = Selection::of(desk, change, &ids).await?;
+    let ids = selection.ids();
     let asks = !which.ask.yes && !which.ask.dry_run && !ids.is_empty();
-    let preview = if asks || which.ask.dry_run || json {
-        LetterGroup::preview(desk, &groups, &ids).await
-    } else {
-        Vec::new()
-    };
+    let shown = selection.groups.into_iter().filter(|_| asks || which.ask.dry_run || json);
+    let preview: Vec<_> = shown.map(|same| same.sentence).collect();
+    warnings.extend(selection.notes.into_iter().chain(desk.warning_of_log().await));
     let head = one_per_line(&preview, "") + &one_per_line(&warnings, ".");
     let (result, code) = act(desk, action, &groups, &ids, &head, which).await?;
     if json {

@@ -44,7 +44,7 @@ pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) 
         found => found?,
     };
     let report = desk.report(&case, arguments.reveal).await?;
-    let queued = JobLine::beside(desk, &case.name(), slice::from_ref(&case)).await;
+    let queued = JobLine::beside(desk, &case.name(), slice::from_ref(&case)).await.worded();
     if json {
         return json_lines(&Shown { report: &report, queued: &queued.items, warnings: &queued.warnings });
     }

@@ -5,7 +5,7 @@ pub(crate) mod dead_letters;
 mod due;
 mod find;
 mod line;
-mod preview;
+pub(crate) mod preview;
 mod scan;
 mod search;
 mod state;

@@ -122,7 +122,7 @@ impl Console {
         Router::new()
             .route("/", get(overview::overview))
             .route("/operations", get(operations::list).post(operations::filter))
-            .route("/doubts", get(doubts::list).post(doubts::findings))
+            .route("/doubts", get(doubts::list).post(doubts::findings).layer(large))
             .route("/doubts.csv", get(file::download))
             .route("/doubts/file", post(file::preview).layer(large))
             .route("/doubts/decide", post(doubts::decide).layer(large))
@@ -130,6 +130,7 @@ impl Console {
             .route("/job/{id}", get(jobs::job).post(jobs::act))
             .route("/letter/{id}", get(letters::letter))
             .route("/find", post(search::find))
+            .route("/found", get(search::results))
             .route("/operation/{id}", get(operation::operation).post(operation::submit))
             .route("/letters", get(letters::letters).post(letters::act))
             .route("/decisions", get(log::list).post(log::filter))
@@ -202,7 +203,7 @@ async fn respond(console: Console, person: Person, original: Uri, request: Reque
         Err(_) => return (StatusCode::SERVICE_UNAVAILABLE, "The database does not answer.").into_response(),
     };
     let here = match inner.split('/').nth(1) {
-        Some("operations" | "operation" | "find") => "operations",
+        Some("operations" | "operation" | "find" | "found") => "operations",
         Some("jobs" | "job" | "letters" | "letter") => "jobs",
         Some("decisions") => "decisions",
         Some(_) | None => "",

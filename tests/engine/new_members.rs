@@ -133,6 +133,22 @@ async fn a_hash_set_or_a_large_number_hides_no_new_member() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_default_that_changes_hides_no_new_member() {
+    #[derive(Serialize, Deserialize)]
+    struct Refund {
+        #[serde(alias = "amount")]
+        cents: u32,
+        #[serde(default = "random")]
+        nonce: u64,
+    }
+    fn random() -> u64 {
+        fastrand::u64(..)
+    }
+    check::<Refund>(r#"{"amount":1}"#, true).await;
+    check::<Refund>(r#"{"amount":1,"only_cents":3}"#, false).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_member_is_found_at_the_end_of_a_long_list_whose_other_items_read_that_name() {
     #[derive(Serialize, Deserialize)]
     #[serde(tag = "kind")]

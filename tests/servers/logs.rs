@@ -258,7 +258,9 @@ async fn ask_for_everything() -> Result<(), BoxError> {
         Client::new(SqliteJournal::open(folder.path().join("offline.db")).await?, Server::default());
     printed.push(format!("{:?}", offline.send(offline.record("name-secret", draft.clone()).await?).await));
     tokio::time::advance(Duration::from_hours(25)).await;
-    offline.resume(|name, _| panic!("{name} was sent")).await?;
+    offline
+        .resume(|_, sent| assert!(matches!(sent, Ok(idem::client::Sent::Unknown(it)) if it.needs_look_up())))
+        .await?;
     client.forget(client.record("name-secret", draft).await?, "no such payment").await?;
     assert!(!printed.concat().contains("secret"), "{printed:?}");
     Ok(())

@@ -49,8 +49,9 @@ pub(crate) enum Command {
     /// of a subscription. A key that is stored as a digest, because it is too long or not ASCII, has no
     /// parts.
     ///
-    /// The text can also be lines of a log. Several lines are searched only for names, ids and keys. In one line,
-    /// the first four values with a digit, as in `order=ORD-1`, are also looked for as references and accounts.
+    /// The text can also be lines of a log. They find each waiting operation whose whole reference, key or account
+    /// they have, and each operation by its name, id or key. In one line, the first four values with a digit, as in
+    /// `order=ORD-1`, are also tried on ended operations. Each result says what has matched.
     ///
     /// With --json, the fields of an operation include `name`, `operation`, `version`, `state`, `route`, `status`
     /// and `created_at`.
@@ -137,6 +138,9 @@ pub(crate) enum Command {
     #[command(after_long_help = include_str!("../help/jobs.txt"))]
     Jobs(Jobs),
     /// Group the dead letters of the outbox, send them again, or discard them
+    ///
+    /// A group joins errors that differ in a number, so an action first prints each distinct error with its count.
+    /// It changes all that --error and --topic select.
     ///
     /// A group of dead jobs lists their names. A job whose operation is open is not a dead letter, even after
     /// its last try, so `retry` leaves it alone.

@@ -44,19 +44,20 @@ pub(crate) struct Reconcile {
     pub(crate) filter: Option<String>,
     /// The rows that are read are about this effect, and no other effect is decided
     ///
-    /// Other effects may then share the reference of a row that has an id. An operation with several open
+    /// Other effects may then share the reference of a row. An operation with several open
     /// effects stays in doubt. `payout *` means each name with that beginning. By reference, it decides only a batch
     /// with several open calls.
     #[arg(long, value_name = "NAME")]
     pub(crate) effect: Option<String>,
     /// All rows are about --effect, so the file needs no --where
     ///
-    /// A row that matches only by its reference needs --effect, and either --where or this flag.
+    /// A row that matches only by its reference needs an id, --effect, and either --where or this flag.
     #[arg(long, requires = "effect")]
     pub(crate) all_rows: bool,
     /// Read the results as JSON of any type, as `idem settle` does
     ///
-    /// It also accepts a result that does not look like an id, or that looks like a rounded number.
+    /// It also accepts a result that does not look like an id, or that looks like a rounded number. A cell of
+    /// digits becomes a number only if the earlier results or the recorded type are numbers.
     #[arg(long)]
     pub(crate) any_shape: bool,
     /// Also settle the open keyed calls of blocked and stopped operations

@@ -206,7 +206,7 @@ fn in_progress() -> Reason {
 
 fn no_record(flags: &AuditFlags) -> Reason {
     let mut why =
-        "No record has it. It was made by hand or with another store, or its record is lost, erased or \
+        "No record has it as a result. It was made by hand or with another store, or its record is lost, erased or \
         past its retention"
             .to_owned();
     if flags.key_column.is_none() {

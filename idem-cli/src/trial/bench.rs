@@ -41,6 +41,10 @@ the cache was faster. Here, noise means that the ranges of these two overlap. Th
 claims of `contended` that Redis has kept from the database.
 ";
 
+const LOST_REDIS: &str = "
+Redis has failed during the run, so the rows with `+redis` do not measure the cache. Run it again.
+";
+
 const CACHE_PURPOSE: &str = "
 Redis answers only duplicates of a request that is still running, as in the workload `contended`. Its benefit is that
 their claims do not reach the database. It adds round trips for new keys, and speeds up neither replays nor charges.
@@ -73,7 +77,15 @@ pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> 
             }
         }
         let report = benchmark.run().await?;
-        let text = describe(&report, &conditions, json)?;
+        // A cache without its Redis passes each call on, so its rows would look like real ones.
+        let has_lost_redis = match caches.last() {
+            Some(Some(hints)) => hints.connect().await.is_err(),
+            Some(None) | None => false,
+        };
+        let text = describe(&report, &conditions, has_lost_redis, json)?;
+        if has_lost_redis {
+            return Ok((text, exit::FAILED));
+        }
         if let Some(path) = &svg
             && let Err(error) = fs::write(path, report.svg())
         {
@@ -169,17 +181,25 @@ fn cached(store: Arc<dyn Admin>, hints: Option<Hints>) -> Arc<dyn Admin> {
 }
 
 /// There are `conditions` for each store in the order of the report, but none for a store behind Redis.
-fn describe(report: &Report, conditions: &[Option<Conditions>], json: bool) -> Result<String, BoxError> {
+fn describe(
+    report: &Report,
+    conditions: &[Option<Conditions>],
+    has_lost_redis: bool,
+    json: bool,
+) -> Result<String, BoxError> {
     let names = report.measurements.iter().map(|it| &it.store);
     let stores = names.zip(conditions).filter_map(|(name, conditions)| Some((name, conditions.as_ref()?)));
     if json {
         let mut object: Map<String, Value> = serde_json::from_str(&report.json())?;
         object.insert("stores".to_owned(), stores.map(|(name, it)| it.json(name)).collect());
+        object.insert("has_lost_redis".to_owned(), has_lost_redis.into());
         return Ok(format!("{}\n", Value::Object(object)));
     }
     let stores: Vec<_> = stores.map(|(name, conditions)| format!("{name}: {conditions}")).collect();
     let has_cache = conditions.iter().any(Option::is_none);
-    let advice = if has_cache {
+    let advice = if has_lost_redis {
+        LOST_REDIS.to_owned()
+    } else if has_cache {
         format!("{CACHE_QUESTION}{}{CACHE_PURPOSE}", report.__pairs())
     } else {
         String::new()

@@ -19,7 +19,8 @@ async fn demo(arguments: &[&str], input: &[u8]) -> (Option<i32>, String) {
 
 async fn found(input: &[u8]) -> Vec<String> {
     let (_, text) = demo(&["find", "-", "--json"], input).await;
-    let found: Vec<Value> = serde_json::from_str(&text).expect(&text);
+    let found: Vec<Value> =
+        serde_json::Deserializer::from_str(&text).into_iter().next().expect("JSON").expect(&text);
     let mut names: Vec<_> =
         found.iter().filter_map(|it| Some(it.get("name")?.as_str()?.to_owned())).collect();
     names.sort();
@@ -48,7 +49,12 @@ async fn a_pasted_word_finds_what_the_clean_one_finds() {
             assert_eq!(found(&input).await, clean, "{}", input.escape_ascii());
         }
     }
-    assert!(found(b"refund:order-1041").await.is_empty(), "that is another key");
+    assert!(found(b"refund:order-1001").await.is_empty(), "that is another key");
+    assert_eq!(
+        demo(&["show", "refund:order-1041"], b"").await.0,
+        Some(4),
+        "only a search takes a part of a word"
+    );
     assert!(demo(&["find", "-"], b"\x1f\x8b\x08").await.1.contains("compressed"));
 }
 
@@ -195,7 +201,7 @@ async fn the_demo_takes_an_order_with_the_version_that_it_has_shown() {
 #[tokio::test]
 async fn a_declined_file_is_previewed_once() {
     let folder = tempfile::tempdir().expect("a folder");
-    let export = "reference,status\n\"invoice 501, 25 EUR\",not done\n";
+    let export = "reference,status,id\n\"invoice 501, 25 EUR\",happened,ch_3QK9\n";
     fs::write(folder.path().join("export.csv"), export).expect("written");
     fs::write(folder.path().join("typed"), "n\n").expect("written");
     let mut script = Command::new("script");

@@ -142,7 +142,7 @@ fn failed(error: reqwest::Error) -> SendError {
     };
     let failure = SendError::new(failed, error);
     // Without TLS, the connector of reqwest accepts no other scheme.
-    if failed == Failed::NotSent && failure.cause().to_string().contains("scheme is not http") {
+    if failed == Failed::NotSent && failure.cause().contains("scheme is not http") {
         return SendError::new(Failed::Unsendable, ADD_TLS);
     }
     failure

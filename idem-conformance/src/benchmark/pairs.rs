@@ -35,11 +35,16 @@ fn write_table(text: &mut fmt::Formatter<'_>, rows: &[Measurement], bare: &str, 
     write_line(text, "spared", loads.iter().map(|&load| spared(find(cached, Workload::Contended, load))))
 }
 
-/// The share of the claims that the cache has kept from the store.
+impl Measurement {
+    /// The percentage of the claims of `contended` that a cache has kept from the store.
+    pub(super) fn spared(&self) -> Option<usize> {
+        let percent = (self.operations.saturating_sub(self.claims) * 100).checked_div(self.operations);
+        percent.filter(|_| self.workload == Workload::Contended)
+    }
+}
+
 fn spared(cached: Option<&Measurement>) -> String {
-    let percent =
-        |it: &Measurement| (it.operations.saturating_sub(it.claims) * 100).checked_div(it.operations);
-    cached.and_then(percent).map_or_default(|percent| format!("{percent} %"))
+    cached.and_then(Measurement::spared).map_or_default(|percent| format!("{percent} %"))
 }
 
 fn write_line(

@@ -45,6 +45,7 @@ impl Row<'_> {
             "fastest_rate": it.rates.end(),
             "ratio": self.ratio(),
             "is_noise": self.is_noise(),
+            "spared_percent": it.spared(),
             "p50_seconds": it.p50.as_secs_f64(),
             "p99_seconds": it.p99.as_secs_f64(),
         })

@@ -111,10 +111,11 @@ impl Desk {
         let (mut written, mut problems, mut has_failed) = (0, Vec::new(), false);
         for (Proposal { case, ruling, source, .. }, decided) in proposals.iter().zip(&signed) {
             if has_failed {
-                problems.push(format!("{}: not tried, because the database has failed", named(case, source)));
+                problems
+                    .push(format!("{}: not tried, because the database has failed", titled(case, source)));
             } else if let Err(refused) = self.decide_if_intact(case, ruling, decided).await {
                 has_failed = matches!(refused, Refused::Store(_) | Refused::Unknown(_));
-                problems.push(format!("{}: {refused}", named(case, source)));
+                problems.push(format!("{}: {refused}", titled(case, source)));
             } else {
                 written += 1;
             }
@@ -172,6 +173,12 @@ impl Proposal {
         }
         Ok(self.ruling.signed(by, &format!("{}, {}", why.trim(), self.source)).unwrap_or(plain))
     }
+}
+
+/// Names an operation with its reference or route too, for a person who has to look at it again.
+pub(crate) fn titled(case: &Case, source: &str) -> String {
+    let title = Line::of(case).title().replace(char::is_control, " ");
+    format!("{} ({source}{}{title})", case.name(), if source.is_empty() { "" } else { ", " })
 }
 
 pub(crate) fn named(case: &Case, source: &str) -> String {

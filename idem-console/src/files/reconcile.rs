@@ -145,12 +145,12 @@ impl Desk {
         progress: Progress<'_>,
     ) -> Result<Read<'a>, Refused> {
         let (mut unusable, mut warnings, mut known) = (Remarks::default(), Remarks::default(), Known::new());
-        let Sorted { mut said, filtered_out, unmatched, overruled } =
+        let Sorted { mut said, unmatched, overruled } =
             plan.read(key, columns, reading, calls, &mut unusable);
         plan.warnings.extend(plan.shared_results());
         self.refuse_other_results(calls, &mut said, columns, reading.any_shape, &mut known, &mut warnings)
             .await;
-        let mut comparison = Comparison::of(&said, columns, key, filtered_out);
+        let mut comparison = Comparison::of(&said, columns, key);
         let left_out = LeftOut::of(columns, key, reading, cases, &mut comparison.others);
         let unread = self.read_others(&mut comparison.others, cases, progress).await?;
         plan.warnings.extend(unread.map(ToOwned::to_owned));

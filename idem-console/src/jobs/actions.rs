@@ -7,11 +7,11 @@ use std::{
 
 use idem_core::{
     KeyId, KeyStatus,
-    admin::{Decided, LogEntry, copy::StoredMessage},
+    admin::{Decided, copy::StoredMessage},
     outbox::MessageId,
 };
 
-use super::{JobCounts, JobLine, JobQuery, JobState, preview::preview, scan::MOST};
+use super::{JobCounts, JobLine, JobQuery, JobState, preview::of_jobs, scan::MOST};
 use crate::{
     Desk, Refused,
     desk::search_result::Found,
@@ -56,7 +56,7 @@ pub struct JobPlan {
     pub problems: Vec<String>,
     /// The numbers of the jobs by name and cause, with their times.
     pub preview: Vec<String>,
-    /// What the search for the jobs has not seen. Unlike a problem, it changes no exit code.
+    /// What the search for the jobs has not seen, or the log cannot take. Unlike a problem, it changes no exit code.
     pub warnings: Vec<String>,
 }
 
@@ -150,7 +150,8 @@ impl JobPlan {
                 None => plan.jobs.push(line),
             }
         }
-        plan.preview = preview(&plan.jobs);
+        plan.warnings.extend(desk.warning_of_log().await);
+        plan.preview = of_jobs(&plan.jobs).into_iter().map(|same| same.sentence).collect();
         Ok(plan)
     }
 
@@ -212,13 +213,10 @@ impl JobPlan {
     }
 
     async fn log(&self, desk: &Desk, line: &JobLine, decided: &Decided) {
-        let store = desk.store.records();
-        let subject = format!("the job {} (message {})", line.job, line.id);
-        let mut entry = LogEntry::new(self.action.participle(), subject, decided.clone());
+        let (store, mut entry) = (desk.store.records(), line.log_entry(self.action, decided));
         if let Some(id) = &line.record {
             // A cancellation has just written the record.
             entry.operation = store.find(id).await.ok().flatten().map(|record| record.operation);
-            entry.key = Some(id.clone());
         }
         entry.write(store).await;
     }
@@ -255,6 +253,11 @@ async fn obstacle(desk: &Desk, action: JobAction, line: &JobLine) -> Result<Opti
             JobState::Scheduled | JobState::Waiting | JobState::Failing,
         ) if line.is_in_doubt => Some(format!(
             "is in doubt, so nothing was changed. Look its call up at the provider, and settle it as `idem show {}` says",
+            id.name()
+        )),
+        (JobAction::Retry, Some(id), _) if line.is_stopped => Some(format!(
+            "is stopped, so no relay runs it, and nothing was changed. Lift the stop with `idem retry {}`, or on the page of \
+             its operation",
             id.name()
         )),
         (JobAction::Retry, _, JobState::Failing | JobState::Dead)

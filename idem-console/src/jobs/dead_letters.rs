@@ -15,13 +15,13 @@ use idem_core::{
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::{JobAction, JobLine};
 use crate::{
     Desk, Refused,
     desk::{job_names::JobNames, search_result::Found},
     rough,
     text::{
         error_pattern::Pattern,
-        format::counted,
         stored_error::{Cause, ErrorFilter, job_of_topic},
     },
 };
@@ -63,7 +63,9 @@ pub struct LetterGroup {
 }
 
 impl LetterGroup {
-    /// As [`Desk::letters`].
+    /// Groups the oldest 10,000 dead letters by topic and error, the largest group first. Only errors that contain
+    /// `error` count, with or without their numbers. For a job, `error` is compared with the cause, and with the whole
+    /// name of its operation.
     ///
     /// # Errors
     /// `Store`.
@@ -107,9 +109,7 @@ impl LetterGroup {
     pub fn retry_warning(groups: &[Self]) -> String {
         let ages =
             groups.iter().filter(|group| group.job().is_some()).map(|group| group.letters.oldest_seconds);
-        let oldest = Duration::from_secs(ages.max().unwrap_or(0));
-        let skips = ". After 30 days, a job whose key has no record is skipped; retry it by its id";
-        expiry_warning(oldest) + if oldest > FORGOTTEN_AFTER { skips } else { "" }
+        expiry_warning(Duration::from_secs(ages.max().unwrap_or(0)))
     }
 }
 
@@ -179,21 +179,6 @@ pub(crate) fn expiry_warning(dead_for: Duration) -> String {
 }
 
 impl Desk {
-    /// Groups the oldest 10,000 dead letters by topic and error, the largest group first. Only errors that contain `error` count, with
-    /// or without their numbers. For a job, `error` is compared with the cause, and with the whole name of
-    /// its operation.
-    ///
-    /// # Errors
-    /// `Store`.
-    pub(crate) async fn letters(&self, topic: Option<&str>, error: &str) -> Result<Vec<Letters>, Refused> {
-        Ok(LetterGroup::all(self, topic, error)
-            .await?
-            .logged()
-            .into_iter()
-            .map(|group| group.letters)
-            .collect())
-    }
-
     /// Publishes dead letters again, logs that, and returns how many. Another person may have sent some of them
     /// meanwhile.
     ///
@@ -204,66 +189,79 @@ impl Desk {
     /// `Decision` if an id is no UUID. `Store`.
     pub async fn retry(&self, ids: &[String], decided: &Decided) -> Result<u64, Refused> {
         let mut ids = message_ids(ids)?;
-        let forgotten = self.forgotten(&ids).await?;
+        let (chosen, mut letters): (HashSet<_>, _) =
+            (ids.iter().copied().collect(), self.store.dead_letters(LETTERS).await?);
+        letters.retain(|letter| chosen.contains(&letter.id));
+        let forgotten = self.forgotten(&letters).await?;
         for id in &forgotten {
             tracing::warn!(message_id = %id, "a job {SKIPPED}");
         }
         ids.retain(|id| !forgotten.contains(id));
-        self.change_letters(Change::Retry, &ids, decided).await
+        self.change_letters(JobAction::Retry, &ids, decided).await
     }
 
-    /// Writes an entry to the log for each topic, since a store only tells how many letters it has changed.
+    /// Writes an entry to the log for each message, so that the timeline of its operation has it.
     async fn change_letters(
         &self,
-        change: Change,
+        action: JobAction,
         ids: &[MessageId],
         decided: &Decided,
     ) -> Result<u64, Refused> {
         let letters = self.store.dead_letters(LETTERS).await?;
-        let topics: HashMap<_, _> = letters.iter().map(|it| (it.id, &*it.topic)).collect();
-        let mut by_topic = BTreeMap::<_, Vec<_>>::new();
-        for id in ids {
-            by_topic.entry(topics.get(id).copied()).or_default().push(*id);
-        }
+        let is_cut_short = letters.len() >= LETTERS as usize;
+        let letters: HashMap<_, _> = letters.iter().map(|it| (it.id, it)).collect();
+        let ids: Vec<_> = ids.iter().copied().filter(|id| is_cut_short || letters.contains_key(id)).collect();
         let mut all = 0;
-        for (topic, ids) in &by_topic {
-            for ids in ids.chunks(CHANGED) {
-                let (action, changed) = match change {
-                    Change::Retry => ("retried", self.store.retry_dead_letters(ids).await?),
-                    Change::Discard => ("discarded", self.store.discard_dead_letters(ids).await?),
+        for ids in ids.chunks(CHANGED) {
+            let known: Vec<_> = ids.iter().filter_map(|id| letters.get(id).copied()).collect();
+            // A discarded job can no longer be read. Only the log needs its name, so a failure stops nothing.
+            let jobs = self.jobs_among(&known).await.unwrap_or_default();
+            let changed = if action == JobAction::Retry {
+                self.store.retry_dead_letters(ids).await?
+            } else {
+                self.store.discard_dead_letters(ids).await?
+            };
+            let entry = |id: &MessageId| {
+                let mut entry = match jobs.get(id) {
+                    Some(job) => job.log_entry(action, decided),
+                    None => log_entry(*id, letters.get(id).copied(), action, decided),
                 };
-                if changed > 0 {
-                    let subject = letters_in_words(changed, *topic, ids);
-                    LogEntry::new(action, subject, decided.clone()).write(self.store.records()).await;
+                // A store tells only how many it has changed.
+                if changed < ids.len() as u64 {
+                    entry.subject += ", unless somebody else was first";
                 }
-                if changed == ids.len() as u64 {
-                    tracing::info!(by = decided.by(), action, ?ids, "a person has changed dead letters");
-                }
-                all += changed;
+                entry
+            };
+            if changed > 0 {
+                LogEntry::write_all(&ids.iter().map(entry).collect::<Vec<_>>(), self.store.records()).await;
             }
+            all += changed;
         }
         Ok(all)
     }
 
     /// Returns the old jobs among these dead letters, except those whose key is seen to have a record.
-    async fn forgotten(&self, ids: &[MessageId]) -> Result<HashSet<MessageId>, Refused> {
-        let chosen: HashSet<_> = ids.iter().collect();
-        let letters = self.store.dead_letters(LETTERS).await?.into_iter();
-        let old = letters.filter(|it| it.dead_for > FORGOTTEN_AFTER && job_of_topic(&it.topic).is_some());
-        let mut old: HashSet<_> = old.map(|it| it.id).filter(|id| chosen.contains(id)).collect();
-        if old.is_empty() {
-            return Ok(old);
+    pub(super) async fn forgotten(&self, letters: &[DeadLetter]) -> Result<HashSet<MessageId>, Refused> {
+        let old =
+            letters.iter().filter(|it| it.dead_for > FORGOTTEN_AFTER && job_of_topic(&it.topic).is_some());
+        let old: Vec<_> = old.collect();
+        let lines = self.jobs_among(&old).await?;
+        let has_record = |id: &MessageId| lines.get(id).is_some_and(|line| line.has_record);
+        Ok(old.iter().map(|it| it.id).filter(|id| !has_record(id)).collect())
+    }
+
+    /// Reads the jobs among these dead letters with their records, if the store can.
+    async fn jobs_among(&self, letters: &[&DeadLetter]) -> Result<HashMap<MessageId, JobLine>, Refused> {
+        let jobs = letters.iter().filter(|it| job_of_topic(&it.topic).is_some());
+        let ids: Vec<_> = jobs.map(|it| it.id.uuid()).collect();
+        if ids.is_empty() {
+            return Ok(HashMap::new());
         }
         let (_, now) = self.store.place().await?;
-        let uuids: Vec<_> = old.iter().map(|id| id.uuid()).collect();
-        let lines = match self.lines_with_records(&uuids, now, false).await {
-            Err(Refused::Store(error)) if is_unsupported(&error) => Vec::new(),
-            lines => lines?,
-        };
-        for line in lines.iter().filter(|line| line.has_record) {
-            old.remove(&line.message);
+        match self.lines_with_records(&ids, now, false).await {
+            Err(Refused::Store(error)) if is_unsupported(&error) => Ok(HashMap::new()),
+            lines => Ok(lines?.into_iter().map(|line| (line.message, line)).collect()),
         }
-        Ok(old)
     }
 
     /// Deletes dead letters, logs that, and returns how many.
@@ -271,24 +269,19 @@ impl Desk {
     /// # Errors
     /// `Decision` if an id is no UUID. `Store`.
     pub async fn discard(&self, ids: &[String], decided: &Decided) -> Result<u64, Refused> {
-        self.change_letters(Change::Discard, &message_ids(ids)?, decided).await
+        self.change_letters(JobAction::Discard, &message_ids(ids)?, decided).await
     }
 }
 
-#[derive(Clone, Copy)]
-enum Change {
-    Retry,
-    Discard,
-}
-
-/// Says what has changed among these messages.
-fn letters_in_words(changed: u64, topic: Option<&str>, ids: &[MessageId]) -> String {
-    let count = counted(usize::try_from(changed).unwrap_or(usize::MAX), "dead letter", "dead letters");
-    let topic = topic.map_or_default(|topic| format!(" of {topic}"));
-    match ids {
-        [only] => format!("{count}{topic} (message {only})"),
-        _ => format!("{count}{topic}"),
-    }
+fn log_entry(id: MessageId, letter: Option<&DeadLetter>, action: JobAction, decided: &Decided) -> LogEntry {
+    let what = match letter.map(|it| (job_of_topic(&it.topic), &it.topic)) {
+        Some((Some(job), _)) => format!("the job {job}"),
+        Some((None, topic)) => format!("the event {topic}"),
+        None => "a dead letter".to_owned(),
+    };
+    let mut entry = LogEntry::new(action.participle(), format!("{what} (message {id})"), decided.clone());
+    entry.operation = letter.and_then(|it| it.operation);
+    entry
 }
 
 fn message_ids(ids: &[String]) -> Result<Vec<MessageId>, Refused> {

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use idem_core::{KeyId, admin::copy::StoredMessage};
+use tracing::warn;
 use uuid::Uuid;
 
 use super::{
@@ -13,7 +14,7 @@ use super::{
 use crate::{
     Case, Desk, Refused,
     desk::{job_names::job_of_record, search_result::Found, store::optional},
-    search::terms::whole,
+    search::{gap::Gap, terms::whole},
     text::{sanitize::bare, stored_error::job_of_topic},
 };
 
@@ -36,13 +37,13 @@ impl JobLine {
     /// # Errors
     /// `Store`.
     pub async fn find(desk: &Desk, text: &str, reveal: bool) -> Result<Found<Self>, Refused> {
-        desk.find_jobs(text, JobSearch::exact(text), reveal).await
+        Ok(desk.find_jobs(text, JobSearch::exact(text), reveal).await?.worded())
     }
 
     /// Finds the queued jobs that belong beside the operations of a search, also by one part of their key. If
     /// the text names an operation, only the message of a failed job is looked for. A failure hides no
     /// operation, and becomes a warning.
-    pub async fn beside(desk: &Desk, text: &str, cases: &[Case]) -> Found<Self> {
+    pub async fn beside(desk: &Desk, text: &str, cases: &[Case]) -> Found<Self, Gap> {
         if text.trim().contains('\n') {
             return Found::default();
         }
@@ -51,16 +52,22 @@ impl JobLine {
             Some(_) => return Found::default(),
             None => desk.find_jobs(text, JobSearch::with_parts(text), false).await,
         };
-        let mut found = found.unwrap_or_else(|error| Found {
-            items: Vec::new(),
-            warnings: vec![format!("The queued jobs could not be searched: {error}")],
+        let mut found = found.unwrap_or_else(|error| {
+            warn!(%error, "the queued jobs could not be searched");
+            Found { items: Vec::new(), warnings: vec![Gap::JobsFailed(error.to_string())] }
         });
         found.items.retain(|line| !line.has_ended);
         found
     }
+
+    /// Reads those of these messages that still exist.
+    pub(crate) async fn with_ids(desk: &Desk, ids: &[Uuid]) -> Result<Found<Self>, Refused> {
+        let (_, now) = desk.store.place().await?;
+        Ok(Found { items: desk.lines_with_records(ids, now, false).await?, warnings: Vec::new() })
+    }
 }
 
-impl Found<JobLine> {
+impl<W> Found<JobLine, W> {
     /// Returns the state of an operation for people. The key of a job is free between two tries, so only its
     /// message tells that the job goes on.
     pub fn state_of(&self, case: &Case) -> &'static str {
@@ -75,7 +82,7 @@ impl Desk {
         text: &str,
         mut search: JobSearch,
         reveal: bool,
-    ) -> Result<Found<JobLine>, Refused> {
+    ) -> Result<Found<JobLine, Gap>, Refused> {
         let (_, now) = self.store.place().await?;
         let mut found = self.job_by_id(text).await?;
         if found.items.is_empty() {
@@ -85,7 +92,7 @@ impl Desk {
         self.first_lines(found, now, reveal).await
     }
 
-    async fn queued_job_of(&self, case: &Case) -> Result<Found<JobLine>, Refused> {
+    async fn queued_job_of(&self, case: &Case) -> Result<Found<JobLine, Gap>, Refused> {
         let id = &case.record.id;
         let mut search = JobSearch::exact(&id.name());
         search.read_first(self, job_of_record(id), case.now).await?;
@@ -96,19 +103,19 @@ impl Desk {
 
     async fn first_lines(
         &self,
-        found: Found<StoredMessage>,
+        found: Found<StoredMessage, Gap>,
         now: SystemTime,
         reveal: bool,
-    ) -> Result<Found<JobLine>, Refused> {
+    ) -> Result<Found<JobLine, Gap>, Refused> {
         let Found { mut items, mut warnings } = found;
         if items.len() > FOUND {
             items.truncate(FOUND);
-            warnings.push(format!("More queued jobs match than the first {FOUND}"));
+            warnings.push(Gap::MoreJobs(FOUND));
         }
         Ok(Found { items: self.job_lines(&items, now, reveal).await?, warnings })
     }
 
-    async fn job_by_id(&self, text: &str) -> Result<Found<StoredMessage>, Refused> {
+    async fn job_by_id(&self, text: &str) -> Result<Found<StoredMessage, Gap>, Refused> {
         let mut found = Found::default();
         if let Ok(id) = Uuid::try_parse(bare(&whole(text))) {
             found.items = optional(self.store.find_messages(&[id]).await)?.unwrap_or_default();
@@ -129,7 +136,7 @@ impl Desk {
     ) -> Result<Found<StoredMessage>, Refused> {
         let by_id = self.job_by_id(text).await?;
         if !by_id.items.is_empty() {
-            return Ok(by_id);
+            return Ok(by_id.worded());
         }
         let mut search = JobSearch::exact(text);
         if job.is_none() {
@@ -138,7 +145,7 @@ impl Desk {
         if job.is_some() || search.may_be_ambiguous() {
             search.read_all(self, job, progress).await?;
         }
-        Ok(search.finish())
+        Ok(search.finish().worded())
     }
 
     /// Counts the jobs of this name that are not dead, except for those with these keys.

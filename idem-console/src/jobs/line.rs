@@ -11,13 +11,17 @@ use idem_core::{
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::JobState;
+use super::{JobAction, JobState};
 use crate::{
     Condition, Desk, Refused,
     desk::states::ABANDONED,
     desk::{job_names::job_of_record, store::WITH_CONTENT},
     text::stored_error::{Cause, job_of_topic},
     utc,
+};
+use idem_core::{
+    admin::{Decided, LogEntry},
+    store::OperationId,
 };
 
 /// A queued job.
@@ -46,7 +50,9 @@ pub struct JobLine {
     pub is_cancelled: bool,
     /// Whether a call of it may have happened, so that no try does anything before a finding.
     pub is_in_doubt: bool,
-    /// The state for people, which is `cancelled` or `in doubt` if the key is.
+    /// Whether its operation is stopped, so that no try does anything.
+    pub is_stopped: bool,
+    /// The state for people, which is `cancelled`, `in doubt` or `stopped` if the key is.
     #[serde(skip)]
     pub words: &'static str,
     /// Why its content cannot be read.
@@ -93,6 +99,7 @@ impl JobLine {
             has_ended: false,
             is_cancelled: false,
             is_in_doubt: false,
+            is_stopped: false,
             is_settled: false,
             has_record: false,
             words: state.name(),
@@ -116,11 +123,23 @@ impl JobLine {
             None if self.is_in_doubt => {
                 Some("A call may have happened, so no try does anything until it is settled".to_owned())
             }
+            None if self.is_stopped => Some(
+                "Its operation is stopped, so no try does anything until somebody lifts the stop".to_owned(),
+            ),
             None if self.is_settled && self.state == JobState::Failing => {
                 Some("Its call is settled, so the job goes on at its next try".to_owned())
             }
             None => None,
         }
+    }
+
+    pub(super) fn log_entry(&self, action: JobAction, decided: &Decided) -> LogEntry {
+        let subject = format!("the job {} (message {})", self.job, self.id);
+        let mut entry = LogEntry::new(action.participle(), subject, decided.clone());
+        let operation = self.operation.as_deref().and_then(|it| Uuid::try_parse(it).ok());
+        (entry.key, entry.operation) =
+            (self.record.clone(), operation.map(|it| OperationId::from_bytes(it.into_bytes())));
+        entry
     }
 
     /// Returns the name of the job's operation, or else the id of its message.
@@ -164,7 +183,8 @@ impl Desk {
                 && !Notes::of(&case.record).findings().is_empty();
             (line.is_cancelled, line.is_in_doubt) =
                 (case.is_cancelled(), case.condition() == Condition::InDoubt);
-            if line.is_cancelled || line.is_in_doubt {
+            line.is_stopped = case.is_stopped();
+            if line.is_cancelled || line.is_in_doubt || line.is_stopped {
                 line.words = case.state_name();
             }
         }

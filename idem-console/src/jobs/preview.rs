@@ -1,4 +1,6 @@
 //! Sums up the jobs and events that an action will change, so that a stranger among them stands out.
+//!
+//! No masking can know what a number means, so errors that differ in any way are counted apart here.
 
 use std::{
     cmp::Reverse,
@@ -6,98 +8,109 @@ use std::{
     time::SystemTime,
 };
 
-use uuid::Uuid;
+use idem_core::outbox::DeadLetter;
 
-use super::JobLine;
+use super::{
+    JobAction, JobLine,
+    dead_letters::{LETTERS, SKIPPED},
+};
 use crate::{
-    Desk, Letters,
-    jobs::dead_letters::LetterGroup,
-    text::{error_pattern::Pattern, format::counted, stored_error::without_digits},
+    Desk, Refused,
+    text::{
+        format::counted,
+        stored_error::{Cause, job_of_topic},
+    },
     utc,
 };
 
-/// The most causes that a preview spells out.
-const CAUSES: usize = 20;
-
-struct Group<'a> {
-    job: &'a str,
-    cause: Option<String>,
-    lines: Vec<&'a JobLine>,
+/// The messages of one topic or job that have exactly the same error.
+#[derive(Debug)]
+pub struct SameError {
+    /// Their number, their topic or job, and the error.
+    pub sentence: String,
+    /// The messages.
+    pub ids: Vec<String>,
 }
 
-impl LetterGroup {
-    /// Counts the `chosen` messages of these groups by topic or job and by cause, jobs with their times. If
-    /// the jobs cannot be read, it says so, since the action does not need their content.
-    pub async fn preview(desk: &Desk, groups: &[Self], chosen: &[String]) -> Vec<String> {
+/// The dead letters that an action would change now.
+#[derive(Debug)]
+pub struct Selection {
+    /// The largest group comes first.
+    pub groups: Vec<SameError>,
+    /// A sentence, without its full stop, for what is left out or could not be read.
+    pub notes: Vec<String>,
+    pub(crate) letters: Vec<DeadLetter>,
+}
+
+impl Selection {
+    /// Reads those of the `chosen` messages that are still dead letters, and that the action does not skip. If the
+    /// jobs among them cannot be read, it says so, since the action does not need their content.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn of(desk: &Desk, action: JobAction, chosen: &[String]) -> Result<Self, Refused> {
         let chosen: HashSet<_> = chosen.iter().collect();
-        let ids: Vec<_> = groups
-            .iter()
-            .filter(|group| group.job().is_some())
-            .flat_map(|group| &group.letters.ids)
-            .filter(|id| chosen.contains(id))
-            .filter_map(|id| Uuid::try_parse(id).ok())
-            .collect();
-        let lines = async {
-            let (_, now) = desk.store.place().await?;
-            desk.message_lines(&ids, now, false).await
-        };
-        let jobs = match lines.await {
-            Ok(lines) => preview(&lines),
-            Err(error) => vec![format!("The jobs could not be read: {error}")],
-        };
-        [jobs, events(groups, &chosen)].concat()
-    }
-}
-
-/// Returns a line for each topic and cause, the largest group first.
-fn events(groups: &[LetterGroup], chosen: &HashSet<&String>) -> Vec<String> {
-    let mut counts = BTreeMap::<_, usize>::new();
-    for Letters { topic, error, ids, .. } in
-        groups.iter().filter(|it| it.job().is_none()).map(|it| &it.letters)
-    {
-        let count = ids.iter().filter(|id| chosen.contains(id)).count();
-        if count > 0 {
-            *counts.entry((topic, Pattern::of(error, &[]).key())).or_default() += count;
+        let mut letters = desk.store.dead_letters(LETTERS).await?;
+        letters.retain(|letter| chosen.contains(&letter.id.to_string()));
+        let mut notes = Vec::new();
+        if action == JobAction::Retry {
+            let forgotten = desk.forgotten(&letters).await?;
+            letters.retain(|letter| !forgotten.contains(&letter.id));
+            let count = counted(forgotten.len(), "job is", "jobs are");
+            notes.extend((!forgotten.is_empty()).then(|| format!("{count} left out. Each {SKIPPED}")));
         }
+        let jobs: Vec<_> =
+            letters.iter().filter(|it| job_of_topic(&it.topic).is_some()).map(|it| it.id.uuid()).collect();
+        let lines = async { desk.message_lines(&jobs, desk.store.place().await?.1, false).await };
+        let lines = lines.await.unwrap_or_else(|error| {
+            notes.push(format!("The jobs could not be read: {error}"));
+            Vec::new()
+        });
+        let read: HashSet<_> = lines.iter().map(|line| line.message).collect();
+        let mut groups = of_jobs(&lines);
+        groups.extend(of_letters(letters.iter().filter(|letter| !read.contains(&letter.id))));
+        groups.sort_by_key(|group| Reverse(group.ids.len()));
+        Ok(Self { groups, notes, letters })
     }
-    let mut counts = Vec::from_iter(counts);
-    counts.sort_by_key(|(_, count)| Reverse(*count));
-    let rare: usize = counts.iter().skip(CAUSES).map(|(_, count)| count).sum();
-    let line = |((topic, cause), count)| format!("{} of {topic}: {cause}", counted(count, "event", "events"));
-    let others = (rare > 0).then(|| format!("{} with other causes", counted(rare, "event", "events")));
-    counts.into_iter().take(CAUSES).map(line).chain(others).collect()
+
+    /// Returns all its messages.
+    pub fn ids(&self) -> Vec<String> {
+        self.letters.iter().map(|letter| letter.id.to_string()).collect()
+    }
 }
 
-/// Returns a line for each name and cause, the largest group first. Causes keep their numbers, unless that
-/// makes too many groups.
-pub(super) fn preview(lines: &[JobLine]) -> Vec<String> {
-    let mut all = groups(lines, ToOwned::to_owned);
-    if all.len() > CAUSES {
-        all = groups(lines, without_digits);
+fn of_letters<'a>(letters: impl Iterator<Item = &'a DeadLetter>) -> Vec<SameError> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for letter in letters {
+        let cause = Cause::read(&letter.topic, &letter.error).text;
+        groups.entry((&*letter.topic, cause)).or_default().push(letter.id.to_string());
     }
-    let rare = all.split_off(all.len().min(CAUSES));
-    all.extend(groups(rare.into_iter().flat_map(|group| group.lines), |_| "other causes".to_owned()));
-    all.iter().map(Group::sentence).collect()
+    let same = |((topic, cause), ids): ((&str, &str), Vec<String>)| {
+        let what = match job_of_topic(topic) {
+            Some(job) => format!("{} of {job}", counted(ids.len(), "job", "jobs")),
+            None => format!("{} of {topic}", counted(ids.len(), "event", "events")),
+        };
+        SameError { sentence: format!("{what}: {cause}"), ids }
+    };
+    groups.into_iter().map(same).collect()
 }
 
-fn groups<'a>(lines: impl IntoIterator<Item = &'a JobLine>, shown: fn(&str) -> String) -> Vec<Group<'a>> {
-    let mut by_cause = BTreeMap::<_, Vec<_>>::new();
+/// Groups jobs by name and cause, the largest group first.
+pub(super) fn of_jobs(lines: &[JobLine]) -> Vec<SameError> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
     for line in lines {
-        by_cause.entry((line.job.as_str(), line.cause.as_deref().map(shown))).or_default().push(line);
+        groups.entry((&*line.job, line.cause.as_deref())).or_default().push(line);
     }
-    let mut groups: Vec<_> =
-        by_cause.into_iter().map(|((job, cause), lines)| Group { job, cause, lines }).collect();
-    groups.sort_by_key(|group| Reverse(group.lines.len()));
-    groups
-}
-
-impl Group<'_> {
-    fn sentence(&self) -> String {
-        let times = || self.lines.iter().map(|line| line.starts_at);
+    let same = |((job, cause), lines): ((&str, Option<&str>), Vec<&JobLine>)| {
+        let times = || lines.iter().map(|line| line.starts_at);
         let first = utc(&times().min().unwrap_or(SystemTime::UNIX_EPOCH));
         let last = utc(&times().max().unwrap_or(SystemTime::UNIX_EPOCH));
         let span = if first == last { first } else { format!("{first} to {last}") };
-        let cause = self.cause.as_ref().map_or_default(|cause| format!(": {cause}"));
-        format!("{} of {}, queued for {span}{cause}", counted(self.lines.len(), "job", "jobs"), self.job)
-    }
+        let cause = cause.map_or_default(|cause| format!(": {cause}"));
+        let sentence = format!("{} of {job}, queued for {span}{cause}", counted(lines.len(), "job", "jobs"));
+        SameError { sentence, ids: lines.iter().map(|line| line.id.clone()).collect() }
+    };
+    let mut groups: Vec<_> = groups.into_iter().map(same).collect();
+    groups.sort_by_key(|group| Reverse(group.ids.len()));
+    groups
 }

@@ -13,9 +13,8 @@ use crate::{
         search_result::Found,
         store::{WITH_CONTENT, optional},
     },
-    search::terms::whole,
+    search::{gap::Gap, terms::whole},
     text::{
-        format::counted,
         sanitize::bare,
         stored_error::{Cause, is_operation_name},
     },
@@ -26,9 +25,6 @@ pub(super) const BYTES: usize = 64 << 20;
 
 /// The most messages of one job that a search keeps. A bounded search reads no more than these.
 const COPIES: usize = 3 * MOST;
-
-const CUT_SHORT: &str = "Only the first queued jobs were searched, so the job may exist among the others. \
-    `idem jobs --name JOB --reveal` lists the keys of one name, and an action with --name searches them all";
 
 /// A callback that is told how many jobs were searched so far.
 pub(super) type Progress<'a> = &'a mut (dyn FnMut(usize) + Send);
@@ -111,7 +107,7 @@ impl JobSearch {
     }
 
     /// Returns the matches, the best first, and otherwise in the order of the list.
-    pub(super) fn finish(self) -> Found<StoredMessage> {
+    pub(super) fn finish(self) -> Found<StoredMessage, Gap> {
         let has_all_copies = self.matches.values().all(|copies| copies.len() < COPIES);
         let by_id: HashMap<_, _> = self.matches.into_values().flatten().collect();
         let mut matches: Vec<_> = by_id.into_values().collect();
@@ -119,15 +115,13 @@ impl JobSearch {
 
         let mut warnings = Vec::new();
         if self.is_cut_short {
-            warnings.push(CUT_SHORT.to_owned());
+            warnings.push(Gap::JobsCutShort);
         }
         if !has_all_copies {
-            warnings.push(format!("The job may have more messages: these are the first {COPIES}"));
+            warnings.push(Gap::MoreCopies(COPIES));
         }
         if self.unreadable > 0 {
-            let jobs = counted(self.unreadable, "queued job", "queued jobs");
-            warnings
-                .push(format!("{jobs} could not be read, and may match. Encrypted jobs need their keyring"));
+            warnings.push(Gap::UnreadableJobs(self.unreadable));
         }
         Found { items: matches.into_iter().map(|(_, message)| message).collect(), warnings }
     }

@@ -12,16 +12,22 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::operations::{Line, cursor, cursor_text};
-use crate::{Desk, Refused, utc};
+use crate::{
+    Desk, Refused, refused::refused, search::matches::Matches, text::stored_error::is_operation_name, utc,
+};
 
 /// The filters of the log. An empty text filters nothing.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "the options of `idem log`")]
 pub struct LogQuery {
     pub by: String,
-    pub operation: Option<OperationId>,
+    /// The id of an operation or a message, or the name of an operation, as [`Desk::subject_in_log`] gives it.
+    pub subject: String,
     pub cursor: String,
 }
+
+/// How many entries one page compares with a name or the id of a message, which no index has.
+const COMPARED: u32 = 20_000;
 
 /// A decision or an action.
 #[derive(Serialize)]
@@ -111,7 +117,9 @@ impl Desk {
             return Err(Invalid::new("the person", "text without NUL").into());
         }
         filter.by = Some(query.by.trim().to_owned()).filter(|by| !by.is_empty());
-        (filter.operation, filter.limit) = (query.operation, limit.saturating_add(1));
+        filter.operation = self.operation_with_entries(&query.subject).await?;
+        let is_compared = !query.subject.is_empty() && filter.operation.is_none();
+        filter.limit = if is_compared { COMPARED } else { limit.saturating_add(1) };
         if !query.cursor.is_empty() {
             let (at, id) =
                 cursor(&query.cursor).ok_or(Invalid::new("cursor", "one that the log has given"))?;
@@ -120,9 +128,16 @@ impl Desk {
         let (decisions, warning) = self.list_decisions(&filter).await?;
         let (actions, other_warning) = self.list_actions(&filter).await?;
         let mut entries = filter.select([decisions, actions].concat());
-        let has_more = entries.len() > limit as usize;
-        entries.truncate(limit as usize);
-        let next = entries.last().filter(|_| has_more).map(cursor_of);
+        let mut next = entries.last().filter(|_| entries.len() >= filter.limit as usize).map(cursor_of);
+        if is_compared {
+            let message = format!("(message {})", query.subject);
+            let is_named = |it: &LogEntry| it.key.as_ref().is_some_and(|key| key.name() == query.subject);
+            entries.retain(|it| is_named(it) || it.subject.contains(&message));
+        }
+        if entries.len() > limit as usize {
+            entries.truncate(limit as usize);
+            next = entries.last().map(cursor_of);
+        }
         remove_explained_notes(&mut entries);
         self.remember(entries.iter().filter_map(|it| it.operation.zip(it.key.clone())));
         let references = self.references(&entries).await?;
@@ -145,16 +160,52 @@ impl Desk {
         Ok(Log { lines: entries.iter().map(line).collect(), next, warnings })
     }
 
-    /// Returns the operation that a text names, also if its record is gone. Not a stable interface.
+    /// Turns what the columns of the log show, or a key, into a subject that an address may have. The record may be
+    /// gone. Not a stable interface.
     ///
     /// # Errors
     /// As for [`find_one`](Self::find_one).
     #[doc(hidden)]
-    pub async fn operation_in_log(&self, text: &str) -> Result<OperationId, Refused> {
-        match (self.find_one(text).await, Uuid::try_parse(text.trim())) {
-            (Err(Refused::NotFound(_)), Ok(id)) => Ok(OperationId::from_bytes(id.into_bytes())),
-            (found, _) => Ok(found?.record.operation),
+    pub async fn subject_in_log(&self, text: &str) -> Result<String, Refused> {
+        let id = Uuid::try_parse(text.trim()).map(|id| id.to_string());
+        let name = text.trim().to_ascii_lowercase();
+        match self.find_one(text).await {
+            // The entries of a job that had no record yet have only its name.
+            Ok(case) if case.is_job() => Ok(case.name()),
+            Err(Refused::NotFound(_)) if id.is_ok() || is_operation_name(&name) => Ok(id.unwrap_or(name)),
+            Err(Refused::NotFound(_)) => {
+                let found = Matches::of(self, text, false).await?;
+                let exact = found.cases.iter().filter(|case| found.is_exact(case, text));
+                match &exact.map(|case| case.record.operation.to_string()).collect::<Vec<_>>()[..] {
+                    [] => Err(Refused::NotFound(text.to_owned())),
+                    [only] => Ok(only.clone()),
+                    several => refused(format!(
+                        "several records match; name one by its operation: {}",
+                        several.join(", ")
+                    )),
+                }
+            }
+            found => Ok(found?.record.operation.to_string()),
         }
+    }
+
+    /// The id of a message looks like that of an operation, so this asks whether the log knows such an operation.
+    async fn operation_with_entries(&self, subject: &str) -> Result<Option<OperationId>, Refused> {
+        let Ok(id) = Uuid::try_parse(subject) else { return Ok(None) };
+        let mut filter = LogFilter::default();
+        (filter.operation, filter.limit) = (Some(OperationId::from_bytes(id.into_bytes())), 1);
+        let entries = [self.list_decisions(&filter).await?.0, self.list_actions(&filter).await?.0].concat();
+        Ok(filter.operation.filter(|_| !filter.select(entries).is_empty()))
+    }
+
+    /// Says why an action would be missing in the log, as a sentence without its full stop. That keeps no action
+    /// from being done. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn warning_of_log(&self) -> Option<String> {
+        let error = self.store.records().log_actions(&[]).await.err()?;
+        let is_lasting = error.kind() == StoreErrorKind::Invalid && !is_unsupported(&error);
+        is_lasting
+            .then(|| format!("The log cannot take this action, so it will not show who has done it: {error}"))
     }
 
     async fn list_decisions(&self, filter: &LogFilter) -> Result<(Vec<LogEntry>, Option<String>), Refused> {

@@ -71,6 +71,9 @@ pub struct Line {
     /// Why it waits, if it does.
     #[serde(skip)]
     pub(crate) cause: Option<String>,
+    /// The route of a job, which its scope tells even if its record has none.
+    #[serde(skip)]
+    of_job: Option<String>,
 }
 
 impl Query {
@@ -118,6 +121,7 @@ impl Query {
         let of_job = route.strip_prefix("job ").map(|job| format!("{}{}", Scope::JOB_PREFIX, job.trim()));
         filter.route = of_job.or_else(|| Some(route.to_owned()).filter(|route| !route.is_empty()));
         filter.scope.clone_from(&self.scope);
+        filter.may_skip_answered = self.state == "needs_retry";
         let (first, last) = (filter.since, filter.before.0);
         filter.since = time("since", &self.since, now)?.map_or(first, |since| since.clamp(first, last));
         filter.before = Filter::at(time("until", &self.until, now)?.map_or(last, |until| until.min(last)));
@@ -163,6 +167,13 @@ pub(crate) fn reference(case: &Case) -> Option<String> {
     open.chain(effects.iter().rev()).find_map(|effect| notes.reference(&effect.name)).map(ToOwned::to_owned)
 }
 
+/// The references of its effects, and of the calls that were found not done.
+pub(crate) fn references(case: &Case) -> Vec<String> {
+    let notes = Notes::of(&case.record);
+    let effects = case.effects().into_iter().map(|effect| effect.name).chain(notes.findings());
+    effects.filter_map(|effect| notes.reference(&effect).map(ToOwned::to_owned)).collect()
+}
+
 /// The reference of a call that was found not done. It is no recorded effect until the next run makes it.
 pub(super) fn of_next_call(record: &Record) -> Option<String> {
     let notes = Notes::of(record);
@@ -203,6 +214,7 @@ impl Line {
                 case.state_name()
             },
             stopped: case.is_stopped(),
+            of_job: case.is_job().then(|| case.record.id.scope().as_str().to_owned()),
             cause: cause(case).map(|cause| clipped(&for_people(&cause), LONGEST_CAUSE)),
         }
     }
@@ -219,7 +231,7 @@ impl Line {
 
     /// The route for people.
     pub(crate) fn route(&self) -> Option<String> {
-        self.summary.route.as_deref().map(route_words)
+        self.summary.route.as_deref().or(self.of_job.as_deref()).map(route_words)
     }
 
     /// What a person knows it by: its reference, or else its route. One reference does not stand for a batch.

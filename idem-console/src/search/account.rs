@@ -5,7 +5,10 @@ use std::time::{Duration, SystemTime};
 use idem_core::{Scope, error::StoreErrorKind};
 use tokio::time::timeout;
 
-use super::terms::{readings, values};
+use super::{
+    gap::Gap,
+    terms::{readings, values},
+};
 use crate::{
     Case, Desk, Refused,
     desk::{PATIENCE, search_result::Found},
@@ -22,7 +25,7 @@ const DAY: Duration = Duration::from_hours(24);
 pub const JOBS_APART: &str = "Jobs, such as renewals, belong to no account. Search for their own keys, such as \
     the id of an order or a subscription";
 
-impl Found<Line> {
+impl Found<Line, Gap> {
     /// Returns the newest operations of the first account whose scope is this text, or a value in this line of a
     /// log, unless the text names one of these operations. A failure hides no other match, and becomes a warning.
     pub async fn of_account(desk: &Desk, text: &str, cases: &[Case]) -> Self {
@@ -48,20 +51,18 @@ impl Found<Line> {
         let query = Query { scope: Some(scope), ..Query::default() };
         let (mut items, warning) = match timeout(PATIENCE, desk.list(&query, NEWEST, READING)).await {
             Ok(Ok((lines, None))) => (lines, None),
-            Ok(Ok((lines, Some(_)))) if !lines.is_empty() => {
-                (lines, Some("The account may have older operations, which its list has"))
-            }
+            Ok(Ok((lines, Some(_)))) if !lines.is_empty() => (lines, Some(Gap::MoreOfAccount)),
             // A store need not have lists.
             Ok(Err(Refused::Store(error))) if error.kind() == StoreErrorKind::Invalid => (Vec::new(), None),
-            Ok(_) | Err(_) => (Vec::new(), Some("The text could not be looked up as an account in time")),
+            Ok(_) | Err(_) => (Vec::new(), Some(Gap::AccountFailed)),
         };
         mark_twins(&mut items);
-        Self { items, warnings: Vec::from_iter(warning.map(ToOwned::to_owned)) }
+        Self { items, warnings: Vec::from_iter(warning) }
     }
 }
 
 /// Takes the operations of one account. The same order on another day is no twin.
-fn mark_twins(lines: &mut [Line]) {
+pub(crate) fn mark_twins(lines: &mut [Line]) {
     let requests: Vec<_> =
         lines.iter().filter_map(|it| Some((it.summary.name.clone(), it.request?))).collect();
     for line in lines {

@@ -51,7 +51,15 @@ pub(crate) fn readings(text: &str) -> Vec<String> {
     readings
 }
 
+/// The distinct words of a text, without the punctuation around them.
+pub(super) fn words(text: &str) -> BTreeSet<String> {
+    let whole = whole(text);
+    let words = whole.split(is_between).map(bare).filter(|word| word.contains(char::is_alphanumeric));
+    words.map(ToOwned::to_owned).collect()
+}
+
 /// The first values with a digit in a line of an application's log, such as `order=ORD-1` or `"order":"ORD-1"`.
+/// Only these are tried on the operations that have ended.
 pub(crate) fn values(line: &str) -> Vec<String> {
     /// Each may cost a search of all recent records.
     const MOST: usize = 4;
@@ -69,7 +77,7 @@ fn is_between(it: char) -> bool {
 }
 
 /// Undoes the escapes of a line inside a JSON log, as far as they hide words.
-fn unescaped(text: &str) -> String {
+pub(super) fn unescaped(text: &str) -> String {
     let escapes = [
         (r"\u001b", "\u{1b}"),
         (r"\u001B", "\u{1b}"),

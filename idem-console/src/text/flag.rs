@@ -16,6 +16,7 @@ pub(crate) enum Flag {
     Effect,
     AllRows,
     Encoding,
+    EveryRow,
 }
 
 impl Flag {
@@ -28,6 +29,7 @@ impl Flag {
             (Audience::Command, Self::Effect) => " (--effect)",
             (Audience::Command, Self::AllRows) => " (--all-rows)",
             (Audience::Command, Self::Encoding) => " (--encoding windows-1252)",
+            (Audience::Command, Self::EveryRow) => " (--happened '*')",
         }
     }
 

@@ -6,8 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use askama::Template;
-use axum::{Extension, Form, extract::Query};
-use idem_core::admin::Notes;
+use axum::{Extension, Form, extract::Query, http::StatusCode, response::IntoResponse as _};
+use idem_core::{
+    admin::{Notes, Wanted},
+    store::OperationId,
+};
+use uuid::Uuid;
 
 use super::{
     Frame,
@@ -16,7 +20,7 @@ use super::{
 use crate::{
     Case, Choice, Desk, Refused,
     decisions::{
-        batch::{Findings, Proposal},
+        batch::{Findings, Proposal, titled},
         result_shape::{CAVEATS, Known},
     },
     desk::case::both_forms,
@@ -104,10 +108,30 @@ async fn seen(desk: &Desk, fields: &Fields) -> Result<(Vec<Case>, Vec<String>), 
         let operation = case.record.operation.to_string();
         versions.get(&*operation) == Some(&&*case.version()) && versions.remove(&*operation).is_some()
     });
-    let changed = versions
-        .keys()
-        .map(|it| format!("The operation {it} has changed since you saw it, and is left as it is"));
-    Ok((cases, changed.collect()))
+    let ids = versions.keys().filter_map(|it| Uuid::try_parse(it).ok());
+    let ids: Vec<_> = ids.map(|it| OperationId::from_bytes(it.into_bytes())).collect();
+    let mut changed = Vec::new();
+    for ids in ids.chunks(Wanted::Content("").limit() as usize) {
+        let now = desk.with_operations(ids.to_vec()).await?;
+        for operation in ids {
+            let source = field(fields, &format!("source {operation}")).unwrap_or_default();
+            changed.push(match now.iter().find(|case| case.record.operation == *operation) {
+                Some(case) => format!(
+                    "{} has changed since you saw it, and is left as it is. It is now {}, so check that its log agrees \
+                     with your finding",
+                    titled(case, source),
+                    case.state_name()
+                ),
+                None => format!("The operation {operation} has no record any more, and is left as it is"),
+            });
+        }
+    }
+    Ok((cases, changed))
+}
+
+/// Returns what a person has typed into the form of findings, to post it back there.
+fn posted_back(fields: &Fields) -> Fields {
+    fields.iter().filter(|(name, _)| name != "confirmed").cloned().collect()
 }
 
 #[derive(Template)]
@@ -116,8 +140,23 @@ struct FindingsPage {
     frame: Frame,
     operations: Vec<(Line, Vec<Call>)>,
     problems: Vec<String>,
-    /// The outcome that is chosen at first.
-    outcome: String,
+    /// The fields of the form before, or of a preview that is edited.
+    typed: HashMap<String, String>,
+}
+
+impl FindingsPage {
+    fn typed(&self, name: &str) -> &str {
+        self.typed.get(name).map_or("", String::as_str)
+    }
+
+    /// Returns the outcome and the result of a call.
+    fn finding(&self, line: &Line, call: &Call) -> (&str, &str) {
+        let own = |name| self.typed.get(&format!("{name} {} {}", line.summary.operation, call.label));
+        (
+            own("outcome").map_or(self.typed("outcome"), String::as_str),
+            own("result").map_or("", String::as_str),
+        )
+    }
 }
 
 struct Call {
@@ -143,8 +182,8 @@ pub(super) async fn findings(Extension(frame): Extension<Frame>, Form(fields): F
         };
         (Line::of(case), case.open().into_iter().map(call).collect())
     };
-    let outcome = field(&fields, "outcome").unwrap_or_default().to_owned();
-    Ok(page(&FindingsPage { frame, operations: cases.iter().map(calls).collect(), problems, outcome }))
+    let typed = fields.into_iter().collect();
+    Ok(page(&FindingsPage { frame, operations: cases.iter().map(calls).collect(), problems, typed }))
 }
 
 /// The decisions that a person is asked to confirm.
@@ -213,6 +252,7 @@ struct PreviewPage {
     frame: Frame,
     preview: Preview,
     warnings: Vec<String>,
+    typed: Fields,
 }
 
 #[derive(Template)]
@@ -221,6 +261,8 @@ struct DecidedPage {
     frame: Frame,
     written: usize,
     problems: Vec<String>,
+    /// Empty if each finding is written.
+    typed: Fields,
 }
 
 /// Shows the decisions, and writes them once they are confirmed.
@@ -267,10 +309,17 @@ pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): For
             frame,
             warnings,
             preview: Preview { proposals, problems, why: get("why").to_owned() },
+            typed: posted_back(&fields),
         }));
     }
-    let (written, failed) =
-        frame.desk.decide_all(&proposals, &frame.person.name, get("why")).await.or_page(&frame)?;
+    let decided = frame.desk.decide_all(&proposals, &frame.person.name, get("why")).await;
+    let (written, failed) = decided.unwrap_or_else(|refused| (0, vec![refused.to_string()]));
+    // Only a success is remembered as the result of its form, so a reload tries the rest.
+    let (status, typed) = if failed.is_empty() {
+        (StatusCode::OK, Fields::new())
+    } else {
+        (StatusCode::CONFLICT, posted_back(&fields))
+    };
     problems.extend(failed);
-    Ok(page(&DecidedPage { frame, written, problems }))
+    Ok((status, page(&DecidedPage { frame, written, problems, typed })).into_response())
 }

@@ -8,13 +8,13 @@ use axum::{
     body::Bytes,
     extract::{Multipart, multipart::MultipartError},
     http::{StatusCode, header},
-    response::IntoResponse as _,
+    response::{IntoResponse as _, Response},
 };
 
 use super::{
     Frame,
     doubts::Preview,
-    page::{Fields, OrPage as _, Page, field, page, status_and_title},
+    page::{Fields, OrPage as _, Page, Unread, field, page, status_and_title},
 };
 use crate::{
     Refused,
@@ -96,6 +96,11 @@ async fn read(mut form: Multipart) -> Result<(Bytes, Fields), Refused> {
     Ok((file.unwrap_or_default(), fields))
 }
 
+fn unread(frame: Frame, refused: &Refused) -> Response {
+    let (status, title) = status_and_title(refused);
+    (status, page(&Unread { frame, title, text: refused.to_string() })).into_response()
+}
+
 pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart) -> Page {
     frame.may_decide()?;
     let (file, mut fields) = read(form).await.or_page(&frame)?;
@@ -124,11 +129,14 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
         any_shape: get("any shape").is_some(),
         blocked: false,
     };
-    let sheet = Sheet::read(&file, encoding.unwrap_or_default(), &reading.names()).or_page(&frame)?;
+    let sheet = match Sheet::read(&file, encoding.unwrap_or_default(), &reading.names()) {
+        Ok(sheet) => sheet,
+        Err(refused) => return Ok(unread(frame, &refused)),
+    };
     let (mut plan, status, refusal) = match frame.desk.reconcile(&sheet, &reading, |_| {}).await {
         Ok(plan) => (plan, StatusCode::OK, None),
         // A file that has just been uploaded has no choices to keep.
-        Err(refused) if fields.is_empty() => return Err(refused).or_page(&frame),
+        Err(refused) if fields.is_empty() => return Ok(unread(frame, &refused)),
         Err(refused) => {
             let mut plan = Plan::of_choices(&sheet, &reading).or_page(&frame)?;
             plan.warnings.push(refused.to_string());
@@ -136,6 +144,9 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
             (plan, status, Some(title))
         }
     };
+    if reading.filter.is_none() && get("filter value").is_some_and(|value| !value.trim().is_empty()) {
+        plan.warnings.push("The filter has a value but no column, so all rows are read".to_owned());
+    }
     let decided = plan.decided_calls();
     let proposals = std::mem::take(&mut plan.proposals);
     let problems = Problem::merged(&plan.problems);

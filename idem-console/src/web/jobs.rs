@@ -121,6 +121,7 @@ pub(super) async fn act(
         let button = if action == JobAction::Cancel { "Cancel the job" } else { plan.verb() };
         return Ok(page(&Confirm {
             frame,
+            boxes: Vec::new(),
             question: plan.question(),
             words: plan.words(),
             facts,

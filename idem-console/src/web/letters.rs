@@ -1,7 +1,5 @@
 //! The page of the dead letters.
 
-use std::collections::HashSet;
-
 use askama::Template;
 use axum::{
     Extension, Form,
@@ -13,18 +11,24 @@ use idem_core::outbox::DeadLetter;
 
 use super::{
     Frame, done,
-    page::{Confirm, Fields, Notice, OrPage as _, Page, field, page},
+    page::{Confirm, Fields, Notice, OrPage as _, Page, Tickbox, field, page},
 };
 use crate::{
     desk::job_names::JobNames,
     jobs::{
         JobAction, JobLine,
         dead_letters::{LETTERS, LetterGroup, causes},
+        preview::{SameError, Selection},
     },
     refused::refused,
-    text::stored_error::{Cause, job_of_topic},
+    text::{
+        format::counted,
+        stored_error::{Cause, job_of_topic},
+    },
 };
 
+/// How many distinct errors get a box of their own.
+const BOXES: usize = 20;
 const GONE: &str = "These messages are no dead letters any more.";
 
 #[derive(Template)]
@@ -71,57 +75,66 @@ pub(super) async fn letter(Extension(frame): Extension<Frame>, Path(id): Path<St
     Ok(page(&LetterPage { frame, letter, group, at }))
 }
 
-pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Form<Fields>) -> Page {
+pub(super) async fn act(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     frame.may_decide()?;
-    let action = field(&fields, "action").unwrap_or_default().to_owned();
-    let is_discarded = action == "discard";
-    let mut ids: Vec<_> = if let Some(ids) = field(&fields, "ids") {
-        // Exactly the messages that the person has seen or confirmed.
-        ids.split(' ').map(ToOwned::to_owned).collect()
-    } else {
-        let groups = frame.desk.letters(field(&fields, "topic"), "").await.or_page(&frame)?;
-        let group = groups.into_iter().find(|group| Some(&*group.error) == field(&fields, "error"));
-        let all = group.map_or_default(|group| group.ids);
-        all.into_iter().take(if action == "one" { 1 } else { usize::MAX }).collect()
-    };
+    let action =
+        if field(&fields, "action") == Some("discard") { JobAction::Discard } else { JobAction::Retry };
+    // Exactly the messages that the person has seen or ticked.
+    let (ids, fields): (Fields, Fields) = fields.into_iter().partition(|(name, _)| name == "ids");
+    let ids: Vec<_> = ids.iter().flat_map(|(_, ids)| ids.split(' ')).map(ToOwned::to_owned).collect();
     if ids.is_empty() {
-        return refused(GONE).or_page(&frame);
+        return refused("Tick at least one error.").or_page(&frame);
     }
     if field(&fields, "confirmed").is_none() {
-        let mut letters = frame.desk.store.dead_letters(LETTERS).await.or_page(&frame)?;
-        let has_all = letters.len() < LETTERS as usize;
-        let chosen: HashSet<_> = ids.iter().collect();
-        letters.retain(|letter| chosen.contains(&letter.id.to_string()));
-        // Somebody else may have acted since the page was shown.
-        if has_all {
-            ids = letters.iter().map(|letter| letter.id.to_string()).collect();
-        }
-        if ids.is_empty() {
-            return refused(GONE).or_page(&frame);
-        }
-        let groups = causes(&letters, &JobNames::default());
-        let preview = LetterGroup::preview(&frame.desk, &groups, &ids).await;
-        let facts = preview.into_iter().map(|line| ("Selected", line)).collect();
-        let (question, words, button) = confirmation(&groups, ids.len(), is_discarded);
-        fields.retain(|(name, _)| name != "ids");
-        fields.push(("ids".to_owned(), ids.join(" ")));
-        return Ok(page(&Confirm {
-            frame,
-            question,
-            words,
-            facts,
-            fields,
-            button,
-            asks_why: true,
-            typed: Fields::new(),
-        }));
+        return confirm(frame, action, &ids, fields).await;
     }
     let (desk, decided) = (&frame.desk, frame.signed(&fields)?);
-    let done =
-        if is_discarded { desk.discard(&ids, &decided).await } else { desk.retry(&ids, &decided).await };
-    let count = done.or_page(&frame)?;
-    let action = if is_discarded { JobAction::Discard } else { JobAction::Retry };
-    Ok(done::redirect(&frame, "letters", action, count))
+    let done = if action == JobAction::Discard {
+        desk.discard(&ids, &decided).await
+    } else {
+        desk.retry(&ids, &decided).await
+    };
+    Ok(done::redirect(&frame, "letters", action, done.or_page(&frame)?))
+}
+
+async fn confirm(frame: Frame, action: JobAction, ids: &[String], fields: Fields) -> Page {
+    let Selection { mut groups, mut notes, letters } =
+        Selection::of(&frame.desk, action, ids).await.or_page(&frame)?;
+    if letters.is_empty() {
+        return refused(notes.pop().map_or_else(|| GONE.to_owned(), |note| note + ".")).or_page(&frame);
+    }
+    let rest = groups.split_off(groups.len().min(BOXES));
+    let of_one = |it: SameError| Tickbox {
+        ids: it.ids.join(" "),
+        label: it.sentence,
+        is_ticked: true,
+        members: Vec::new(),
+    };
+    let mut boxes: Vec<_> = groups.into_iter().map(of_one).collect();
+    if !rest.is_empty() {
+        let ids: Vec<_> = rest.iter().flat_map(|it| it.ids.clone()).collect();
+        let label = format!("{} with these other errors", counted(ids.len(), "message", "messages"));
+        let members = rest.into_iter().map(|it| it.sentence).collect();
+        boxes.push(Tickbox { ids: ids.join(" "), label, is_ticked: false, members });
+    }
+    notes.extend(frame.desk.warning_of_log().await);
+    let facts = notes.into_iter().map(|note| ("Warning", note + ".")).collect();
+    let groups = causes(&letters, &JobNames::default());
+    let (question, mut words, button) = confirmation(&groups, letters.len(), action == JobAction::Discard);
+    if boxes.len() > 1 {
+        words += ". Their errors differ, and only the ticked ones are changed";
+    }
+    Ok(page(&Confirm {
+        frame,
+        question,
+        words,
+        facts,
+        fields,
+        boxes,
+        button,
+        asks_why: true,
+        typed: Fields::new(),
+    }))
 }
 
 /// Returns the question, its explanation and its button.

@@ -1,6 +1,6 @@
 //! The log of decisions and actions.
 //!
-//! Addresses get into logs and histories. So an operation is named there by its id, never by its key.
+//! Addresses get into logs and histories. So an operation is named there by its id or name, never by its key.
 
 use askama::Template;
 use axum::{
@@ -8,7 +8,6 @@ use axum::{
     extract::Query,
     response::{IntoResponse as _, Redirect},
 };
-use idem_core::store::OperationId;
 use uuid::Uuid;
 
 use super::{
@@ -18,6 +17,7 @@ use super::{
 use crate::{
     Refused,
     lists::log::{Log, LogQuery},
+    text::stored_error::is_operation_name,
 };
 
 const LINES: u32 = 100;
@@ -39,13 +39,10 @@ fn link(frame: &Frame, by: &str, operation: &str, cursor: &str) -> String {
 pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
     let [by, operation, cursor] =
         ["by", "operation", "cursor"].map(|it| field(&fields, it).unwrap_or_default());
-    let id = (!operation.is_empty()).then(|| Uuid::try_parse(operation)).transpose();
-    let id = id.map_err(|_| Refused::NotFound(String::new())).or_page(&frame)?;
-    let query = LogQuery {
-        by: by.to_owned(),
-        operation: id.map(|id| OperationId::from_bytes(id.into_bytes())),
-        cursor: cursor.to_owned(),
-    };
+    if !(operation.is_empty() || is_operation_name(operation) || Uuid::try_parse(operation).is_ok()) {
+        return Err(Refused::NotFound(String::new())).or_page(&frame);
+    }
+    let query = LogQuery { by: by.to_owned(), subject: operation.to_owned(), cursor: cursor.to_owned() };
     let log = frame.desk.log(&query, LINES).await.or_page(&frame)?;
     Ok(page(&LogPage { frame, by, operation, is_first: cursor.is_empty(), log }))
 }
@@ -54,7 +51,7 @@ pub(super) async fn filter(Extension(frame): Extension<Frame>, Form(fields): For
     let [by, text] = ["by", "operation"].map(|it| field(&fields, it).unwrap_or_default().trim());
     let operation = match text {
         "" => String::new(),
-        text => frame.desk.operation_in_log(text).await.or_page(&frame)?.to_string(),
+        text => frame.desk.subject_in_log(text).await.or_page(&frame)?,
     };
     Ok(Redirect::to(&link(&frame, by, &operation, "")).into_response())
 }

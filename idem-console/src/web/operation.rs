@@ -81,7 +81,7 @@ async fn show(frame: Frame, case: &Case, reveal: bool, typed: &Fields) -> Page {
     let (events, (twins, has_all_twins)) =
         tokio::try_join!(desk.timeline(case), desk.near_twins(case)).or_page(&frame)?;
     let report = desk.report_of(case, reveal, &events, &twins).await;
-    let queued = JobLine::beside(desk, &case.name(), slice::from_ref(case)).await;
+    let queued = JobLine::beside(desk, &case.name(), slice::from_ref(case)).await.worded();
     let failed = failed_effect(&report);
     Ok(page(&OperationPage {
         frame,
@@ -178,6 +178,7 @@ async fn decide(frame: Frame, id: &str, mut fields: Fields) -> Page {
         facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
         return Ok(page(&Confirm {
             frame,
+            boxes: Vec::new(),
             question,
             words,
             facts,

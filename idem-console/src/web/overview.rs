@@ -15,6 +15,7 @@ use crate::{
     desk::store::optional,
     incidents::{Incident, Incidents, Trouble},
     lists::activity::Quarter,
+    text::format::clipped,
     utc,
 };
 
@@ -116,4 +117,11 @@ impl Chart {
             is_partial: counts().count() < quarters.len(),
         }
     }
+}
+
+/// Returns the start of the cause, if another card has the same subject and would look like this one.
+fn distinction(incident: &Incident, all: &[Incident]) -> Option<String> {
+    const SHOWN: usize = 48;
+    let mut alike = all.iter().filter(|it| it.subject == incident.subject && !it.is_rest());
+    (!incident.is_rest() && alike.nth(1).is_some()).then(|| clipped(&incident.cause(), SHOWN))
 }

@@ -41,6 +41,15 @@ pub(super) struct Notice {
     pub(super) text: String,
 }
 
+/// A [`Notice`] about a file, with the form to give it again.
+#[derive(Template)]
+#[template(path = "unread.html")]
+pub(super) struct Unread {
+    pub(super) frame: Frame,
+    pub(super) title: &'static str,
+    pub(super) text: String,
+}
+
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let Self(frame, refused) = self;
@@ -95,11 +104,22 @@ pub(super) struct Confirm {
     /// What else the person should check, such as the route and the reason.
     pub(super) facts: Vec<(&'static str, String)>,
     pub(super) fields: Vec<(String, String)>,
+    /// The messages to choose from.
+    pub(super) boxes: Vec<Tickbox>,
     pub(super) button: &'static str,
     /// Whether the reason is asked for here, since no form before has done that.
     pub(super) asks_why: bool,
     /// What the person has typed into the form before, which gets it back.
     pub(super) typed: Fields,
+}
+
+/// A box that adds the field `ids` if it is ticked.
+pub(super) struct Tickbox {
+    pub(super) ids: String,
+    pub(super) label: String,
+    pub(super) is_ticked: bool,
+    /// What it stands for, if that is more than its label says.
+    pub(super) members: Vec<String>,
 }
 
 pub(super) type Fields = Vec<(String, String)>;

@@ -1,7 +1,10 @@
 //! Stops the worker from the page of an operation, or lets it try again.
 
 use askama::Template;
-use axum::response::{IntoResponse as _, Redirect};
+use axum::{
+    http::StatusCode,
+    response::{IntoResponse as _, Redirect},
+};
 
 use super::{
     Frame,
@@ -44,12 +47,23 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
         } else {
             question
         };
-        let warnings = orders.twin_warnings(&frame.desk).await;
+        let mut warnings = orders.twin_warnings(&frame.desk).await;
+        warnings.extend(frame.desk.warning_of_log().await);
         facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
         let typed = fields.clone();
         fields.push(("shown".to_owned(), names.join(" ")));
         let (words, button) = (orders.words().to_owned(), if stop { "Stop" } else { "Retry" });
-        return Ok(page(&Confirm { frame, question, words, facts, fields, button, asks_why: false, typed }));
+        return Ok(page(&Confirm {
+            frame,
+            boxes: Vec::new(),
+            question,
+            words,
+            facts,
+            fields,
+            button,
+            asks_why: false,
+            typed,
+        }));
     }
     if is_account && !stop {
         // What somebody has stopped since the question stays stopped.
@@ -61,14 +75,10 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
     if is_account || is_partial {
         let warnings = Vec::from_iter(orders.warning_on_account(&frame.desk).await);
         let has_changes = !given.changed.is_empty();
-        return Ok(page(&Ordered {
-            frame,
-            id,
-            is_partial,
-            has_changes,
-            lines: orders.report(&given),
-            warnings,
-        }));
+        let result =
+            page(&Ordered { frame, id, is_partial, has_changes, lines: orders.report(&given), warnings });
+        // Only a success is remembered as the result of its form, so a reload tries the rest.
+        return Ok(if is_partial { (StatusCode::CONFLICT, result).into_response() } else { result });
     }
     Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
 }

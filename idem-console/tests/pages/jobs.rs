@@ -54,9 +54,7 @@ async fn dead_jobs_are_no_events() {
     let (app, _) = console().await;
     let page = see(&app, "anna", "/letters").await;
     assert!(page.text.matches("Retry all").count() == 2 && !page.text.contains("broker"), "{page:?}");
-    let error = "the+template+is+missing";
-    let asked =
-        send(&app, &ANNA, "/letters", &format!("topic=idem.job.receipt&error={error}&action=all")).await;
+    let asked = send(&app, &ANNA, "/letters", &retry_all(&app, "the template is missing").await).await;
     assert!(asked.text.contains("Retry 4 jobs?") && !asked.text.contains("Consumers"), "{asked:?}");
     let job = first_job(&app, "dead").await;
     assert!(see(&app, "anna", &job.replace("/job/", "/letter/")).await.location.ends_with(&job));

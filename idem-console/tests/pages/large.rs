@@ -187,7 +187,10 @@ async fn every_page_reads_a_bounded_part_and_says_so() {
         ("/letters", None, "may be more dead letters", 0, 0),
     ] {
         let page = match form {
-            Some(form) => send(&app, &[OWN], path, form).await,
+            Some(form) => {
+                let address = send(&app, &[OWN], path, form).await.location;
+                see(&app, "anna", address.trim_start_matches("/admin/idem")).await
+            }
             None => see(&app, "anna", path).await,
         };
         assert!(page.text.contains(words), "{path}: {page:?}");

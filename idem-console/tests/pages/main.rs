@@ -70,6 +70,14 @@ async fn charge(desk: &Desk) -> (String, String) {
     (format!("/operation/{}", charge.operation), case.version())
 }
 
+/// The form that retries the group of dead letters with this error.
+async fn retry_all(app: &Router, error: &str) -> String {
+    let page = see(app, "anna", "/letters").await.text;
+    let row = page.split("<tr>").find(|row| row.contains(error)).expect("a group");
+    let (_, ids) = row.rsplit_once(r#"name="ids" value=""#).expect("its messages");
+    format!("action=all&ids={}", ids.split('"').next().unwrap_or_default().replace(' ', "+"))
+}
+
 const OWN: (&str, &str) = ("sec-fetch-site", "same-origin");
 
 #[tokio::test]
@@ -148,15 +156,18 @@ async fn a_decision_is_confirmed_first_and_written_once() {
 #[tokio::test]
 async fn only_the_dead_letters_that_were_shown_are_sent_again() {
     let (app, _) = console().await;
-    let form = "topic=order.charged&error=message+too+large%3A+%23+bytes&action=all";
-    let asked = send(&app, &[("person", "anna"), OWN], "/letters", form).await;
+    let asked = send(&app, &[("person", "anna"), OWN], "/letters", &retry_all(&app, "too large").await).await;
     assert!(asked.text.contains("Send 3 messages again?"), "{asked:?}");
-    assert!(asked.text.contains("3 events of order.charged: message too large"), "{asked:?}");
+    assert!(asked.text.contains("of order.charged: message too large"), "{asked:?}");
     let (_, ids) = asked.text.split_once(r#"name="ids" value=""#).expect("the messages that were shown");
     let one = ids.split([' ', '"']).next().expect("an id");
-    let sent =
-        send(&app, &[("person", "anna"), OWN], "/letters", &format!("{form}&ids={one}&why=x&confirmed=yes"))
-            .await;
+    let sent = send(
+        &app,
+        &[("person", "anna"), OWN],
+        "/letters",
+        &format!("action=all&ids={one}&why=x&confirmed=yes"),
+    )
+    .await;
     assert_eq!(sent.status, StatusCode::SEE_OTHER);
     assert!(see(&app, "anna", "").await.text.contains("106 dead letters"));
 }

@@ -8,7 +8,7 @@ const ME: [(&str, &str); 2] = [("person", "anna"), OWN];
 
 /// The hidden fields of the last form, as a browser sends them.
 fn hidden(page: &Page) -> String {
-    let form = page.text.rsplit("<form").next().expect("a form");
+    let form = page.text.rsplit("<form").find(|form| form.contains("confirmed")).expect("a form");
     let fields = form.split(r#"type="hidden" name=""#).skip(1).map(|rest| {
         let (name, rest) = rest.split_once(r#"" value=""#).expect("a value");
         (name, rest.split('"').next().expect("its end").replace("&#34;", "\""))
@@ -54,7 +54,10 @@ async fn our_own_list_is_filled_in_and_each_row_is_tied_to_its_version() {
         preview.text.contains("decides 9 of 12") && preview.text.contains("rows 2 to 4: the status is empty"),
         "{preview:?}"
     );
-    assert!(preview.text.contains("; status: Happened; result: re_5"), "the cells stand beside: {preview:?}");
+    assert!(
+        preview.text.contains("not done): Happened; result: re_5"),
+        "the cells stand beside: {preview:?}"
+    );
     let stale = upload(&app, "anna", &filled.replacen(",Happened", "0,Happened", 1)).await.text;
     assert!(
         stale.contains("row 5: the operation has changed") && stale.contains("decides 8 of 12"),

@@ -20,6 +20,8 @@ pub struct Filter {
     pub scope: Option<Scope>,
     /// The fingerprint.
     pub fingerprint: Option<Fingerprint>,
+    /// Lets a store leave out the records that are [answered](Record::is_answered), to save reading them.
+    pub may_skip_answered: bool,
     /// The earliest `created_at`.
     pub since: SystemTime,
     /// The cursor: only records with a lower `created_at`, or with the same and a lower operation.
@@ -61,6 +63,7 @@ impl Default for Filter {
             route: None,
             scope: None,
             fingerprint: None,
+            may_skip_answered: false,
             since: SystemTime::UNIX_EPOCH + Duration::from_micros(1),
             // In 2198. A later time has too many microseconds for the arithmetic of Postgres.
             before: Self::at(SystemTime::UNIX_EPOCH + Duration::from_hours(2_000_000)),

@@ -57,13 +57,26 @@ impl LogEntry {
 
     /// Writes the entry of an action that is done. That stays done if the store cannot take the entry.
     pub async fn write(self, store: &dyn Admin) {
-        let (by, action, subject) = (self.decided.by(), &self.action, &self.subject);
-        info!(by, action, subject, key = self.key.as_ref().map(KeyId::name), "a person has acted");
-        match store.log_actions(std::slice::from_ref(&self)).await {
-            Err(error) if !error.is_unsupported => {
-                warn!(%error, by, action, subject, "the action is done, but it may be missing in the log");
+        Self::write_all(&[self], store).await;
+    }
+
+    /// The same for the entries of one action. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn write_all(entries: &[Self], store: &dyn Admin) {
+        for Self { decided, action, subject, key, .. } in entries {
+            info!(
+                by = decided.by(),
+                action,
+                subject,
+                key = key.as_ref().map(KeyId::name),
+                "a person has acted"
+            );
+        }
+        match (store.log_actions(entries).await, entries) {
+            (Err(error), [Self { decided, action, subject, .. }, ..]) if !error.is_unsupported => {
+                warn!(%error, by = decided.by(), action, subject, "the action is done, but it may be missing in the log");
             }
-            Ok(_) | Err(_) => {}
+            (Ok(_) | Err(_), _) => {}
         }
     }
 }

@@ -179,7 +179,7 @@ async fn a_second_type_of_account_is_restored_from_its_scope() {
     assert_eq!(send(&app, keyed("k")).await.status, 503);
     bench.clock.advance(Worker::GRACE);
     assert_eq!(worker.pass().await.expect("a pass").settled, 1);
-    assert_eq!((send(&app, keyed("k")).await.text().as_ref(), bench.runs()), ("paid by 7", 2));
+    assert_eq!((send(&app, keyed("k")).await.text(), bench.runs()), ("paid by 7", 2));
 }
 
 #[tokio::test]

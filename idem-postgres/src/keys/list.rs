@@ -42,6 +42,7 @@ impl PostgresStore {
                 .bind(filter.route.clone())
                 .bind(filter.route.as_deref().map(|route| Value::from(route).to_string()))
                 .bind(i64::from(filter.limit))
+                .bind(filter.may_skip_answered)
         };
         let rows = self.call(Kind::Search).fetch(statement, bind).await?;
         let mut listing = Listing::default();

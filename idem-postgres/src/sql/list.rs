@@ -7,7 +7,7 @@ use super::{
 };
 
 /// The records of `from` that match a filter: the earliest start `$1`, the cursor `$2` and `$3`, the state
-/// `$4`, the scope `$5`, the fingerprint `$6` and the limit `$9`.
+/// `$4`, the scope `$5`, the fingerprint `$6` and the limit `$9`. With `$10`, it leaves out answered records.
 ///
 /// The route is `$7`, and `$8` is the route as JSON. The start of a long journal is in another table, so the
 /// caller checks the route of such a record. If `from` is the table itself, the statement reads the index on
@@ -19,6 +19,7 @@ pub(super) fn matching(from: &str) -> String {
 FROM {from} k
 WHERE k.created_at >= {since} AND (k.created_at, k.operation) < ({before}, $3)
   AND k.status = coalesce($4, k.status) AND k.scope = coalesce($5, k.scope) AND k.fingerprint = coalesce($6, k.fingerprint)
+  AND (NOT $10::bool OR k.recovery_point IS DISTINCT FROM 'idem:answered')
   AND ($7::text IS NULL OR k.request_route IN ($7, 'idem:sealed ' || $7) OR substr(k.recovery_data, 1, 1) = decode('00', 'hex')
     OR position(convert_to($8, 'UTF8') IN k.recovery_data) > 0)
 ORDER BY k.created_at DESC, k.operation DESC LIMIT $9"

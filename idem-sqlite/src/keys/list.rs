@@ -34,7 +34,7 @@ const IN_PROGRESS: &str = "idempotency_key INDEXED BY idempotency_key_lease";
 /// The start of a long journal is in another table, so [`Filter::matches`] has to check its route.
 const MATCHES: &str = "
 created_at >= $1 AND (created_at, operation) < ($2, $3) AND status = coalesce($4, status) AND scope = coalesce($5, scope)
-AND fingerprint = coalesce($6, fingerprint)
+AND fingerprint = coalesce($6, fingerprint) AND (NOT $10 OR recovery_point IS NOT 'idem:answered')
 AND ($7 IS NULL OR request_route IN ($7, 'idem:sealed ' || $7) OR recovery_offset > 0 OR instr(recovery_data, $8))
 ORDER BY created_at DESC, operation DESC LIMIT $9";
 
@@ -76,6 +76,7 @@ impl SqliteStore {
             .bind(filter.route.as_deref())
             .bind(filter.route.as_deref().map(|route| Value::from(route).to_string().into_bytes()))
             .bind(filter.limit)
+            .bind(filter.may_skip_answered)
             .fetch_all(&mut *snapshot)
             .await?;
         let mut listing = Listing::default();

@@ -3,7 +3,7 @@
 It opens the demo, or with --export the incident of idem-cli/tests/stories/incident.rs in DATABASE_URL.
 With --dead-jobs it opens the bad deploy of incident/queued.rs there, and with --outage the doubts of
 incident/queued/cards.rs. With --haste it clicks twice and goes back, in the trouble of
-incident/queued/truth.rs.
+incident/queued/truth.rs. With --embedded it uses the application of incident/queued/embedded.rs.
 The pictures go to IDEM_PICTURES, or to a temporary folder. Needs Debian's chromium and chromium-driver.
 """
 
@@ -14,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 from driver import ENTER, SPACE, Browser, browser
+from embedded import work_embedded
 from haste import act_in_haste
 
 # What a laptop's browser shows of a page, in pixels.
@@ -296,8 +297,9 @@ def main() -> None:
     parser.add_argument("--dead-jobs", action="store_true", help="retry the jobs of the bad deploy")
     parser.add_argument("--outage", type=Path, help="the provider's file for the outage of three causes")
     parser.add_argument("--haste", type=Path, help="the provider's file for the hasty operator")
+    parser.add_argument("--embedded", help="the address of an application that has the console")
     arguments = parser.parse_args()
-    has_database = arguments.export or arguments.dead_jobs or arguments.outage or arguments.haste
+    has_database = any(value for name, value in vars(arguments).items() if name != "idem")
     store = os.environ["DATABASE_URL"].partition(":")[0] if has_database else "demo"
     pictures = Path(os.environ.get("IDEM_PICTURES") or tempfile.mkdtemp()) / store
     pictures.mkdir(parents=True, exist_ok=True)
@@ -321,6 +323,8 @@ def main() -> None:
                 settle_the_outage(it, arguments.outage)
             elif arguments.haste:
                 act_in_haste(it, arguments.idem, arguments.haste)
+            elif arguments.embedded:
+                work_embedded(it, arguments.embedded)
             elif arguments.dead_jobs:
                 retry_dead_jobs(it)
             else:

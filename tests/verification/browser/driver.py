@@ -126,6 +126,12 @@ class Browser:
             if faults:
                 raise RuntimeError(f"{self.pictures}/{picture}-{width}.png: {faults}")
 
+    def await_other_text(self, text: str) -> None:
+        limit = time.monotonic() + PATIENCE
+        while text in self.text():
+            if time.monotonic() > limit:
+                raise RuntimeError(f"the page still says {text}")
+
     def resize(self, width: int, height: int) -> None:
         self.emulate(
             "setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False

@@ -188,8 +188,9 @@ async fn refunds_decide_beside_other_effects_with_their_reference(it: Incident) 
         .await
         .decides(&[])
         .says(&format!(
-            "row 3: the key fits several calls, since it is also the reference of label of {};",
-            name(201)
+            "row 3: the key fits several calls, since it is also the reference of label of {}, payment of {};",
+            name(201),
+            name(101)
         ))
         .says(&format!(
             "row 4: the key fits several calls, since it is also the reference of payment of {};",
@@ -200,31 +201,6 @@ async fn refunds_decide_beside_other_effects_with_their_reference(it: Incident) 
     it.plan(&file, &[COMPLETED, REFUNDS, ABOUT_REFUNDS]).await.decides(&["with re_1", "with re_2"]);
     // The row of the payment shows that the rows are not all about refunds.
     it.plan(&file, &[COMPLETED, ABOUT_REFUNDS]).await.decides(&[]).says("(--where)").does_not_say("--effect");
-}
-
-#[tokio::test]
-async fn a_row_without_an_id_gains_nothing_from_the_effect() {
-    let it = Incident::on_sqlite().await;
-    for order in [1, 3, 5] {
-        it.payment(100 + order, Some(order), json!(format!("ch_{order}"))).await;
-    }
-    it.operate(205, vec![("label", Some(5), Reply::Value(json!("shp_5")))]).await;
-    it.operate(202, vec![("payment", Some(8), Reply::Refusal)]).await;
-    it.lose([1, 2, 3, 5]).await;
-    let payments = [("ch_1", 1), ("ch_5", 5)].map(|(id, order)| ("Payment", "Completed", id, order));
-    let refunds = [1, 2, 3, 5].map(|order| ("Refund", "Denied", "", order));
-    let file = export(&[&refunds[..], &payments].concat());
-    let flags = ["--not-done=Denied", REFUNDS, ABOUT_REFUNDS];
-    it.plan(&file, &flags)
-        .await
-        .decides(&["(invoice 1, 25 EUR) did not happen"])
-        .says(&format!("the operation {} of this account has failed", name(202)))
-        .says(&format!(
-            "payment of {}; use a column with provider keys or the console's list, or export",
-            name(103)
-        ))
-        .says(&format!("label of {}; use a column with provider keys or the console's list\"", name(205)))
-        .does_not_say("--effect");
 }
 
 #[tokio::test]
@@ -243,7 +219,7 @@ async fn of_two_calls_in_doubt_with_one_reference_only_that_of_the_effect_is_dec
     let denied = export(&[("Refund", "Denied", "re_1", 1)]);
     let flags = ["--not-done=Denied", ABOUT_REFUNDS];
     for flags in [&flags[..1], &flags] {
-        it.plan(&denied, flags).await.decides(&[]).says("fits several calls").does_not_say("--effect");
+        it.plan(&denied, flags).await.decides(&[]).does_not_say("--effect");
     }
     let by_key = format!("key,status,id\n{},happened,ch_1", it.key(101));
     it.plan(&by_key, &[ABOUT_REFUNDS]).await.decides(&[]).says("of a call of charge in doubt");

@@ -12,7 +12,10 @@ on_both! {
 impl Incident {
     pub(super) async fn reconcile(&self, file: impl AsRef<[u8]>, arguments: &[&str]) -> Said {
         let path = self.folder.path().join("export.csv");
-        fs::write(&path, file).expect("written");
+        // Without its last line end, a file may be cut short.
+        let is_open = str::from_utf8(file.as_ref())
+            .is_ok_and(|text| !text.ends_with(['\n', '\r']) && !text.contains('\0'));
+        fs::write(&path, [file.as_ref(), if is_open { b"\n" } else { b"" }].concat()).expect("written");
         self.idem(&[&["reconcile", path.to_str().expect("text"), "--why=the export"], arguments].concat())
             .await
     }
@@ -27,10 +30,11 @@ async fn fifty_are_settled_from_one_file_in_each_dialect(incident: Incident) {
         rows(&|order| format!("ch_{order};25,00;bezahlt;{}\r\n", incident.keys(order).1.to_uppercase()));
     let described = rows(&|order| format!("\"invoice {order}, 25 EUR\"\tch_{order}\t25\r\n"));
     let wide = format!("\u{feff}Text\tCharge\tSum\r\n{described}");
+    let all = &["--happened=*"][..];
     let dialects: [(Vec<u8>, &[&str]); 6] = [
-        (format!("provider_key,result\n{plain}").into(), &[]),
-        (format!("\u{feff}PROVIDER KEY;Result\r\n{}", plain.replace(',', ";")).into(), &[]),
-        (format!("Payments, December\n\nKey,ID\n{plain}").into(), &[]),
+        (format!("provider_key,result\n{plain}").into(), all),
+        (format!("\u{feff}PROVIDER KEY;Result\r\n{}", plain.replace(',', ";")).into(), all),
+        (format!("Payments, December\n\nKey,ID\n{plain}").into(), all),
         (
             format!("Zahlungen;;;\r\nid;Betrag;Zahlungsstatus;Kennung\r\n{german}").into(),
             &["--happened=Bezahlt"],
@@ -39,17 +43,17 @@ async fn fifty_are_settled_from_one_file_in_each_dialect(incident: Incident) {
             wide.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             &["--key-column=text", "--happened=*=<charge>", "--effect=charge", "--all-rows"],
         ),
-        (format!("key,id\n{plain}{plain}").into(), &[]),
+        (format!("key,id\n{plain}{plain}").into(), all),
     ];
     for (file, arguments) in &dialects {
         let said = incident.reconcile(file, &[arguments, &["--dry-run"][..]].concat()).await;
         assert!(said.code == 0 && said.text.contains("decides 50 of 50"), "{said:?}");
         assert!(said.text.contains(r#"charge happened, with "ch_17" (invoice 17, 25 EUR)"#), "{said:?}");
     }
-    assert_eq!(incident.reconcile(&dialects[0].0, &[]).await.code, 3, "there is no terminal to ask on");
+    assert_eq!(incident.reconcile(&dialects[0].0, all).await.code, 3, "there is no terminal to ask on");
     assert_eq!(incident.json(&[]).await["in_doubt"], 50);
 
-    let said = incident.reconcile(&dialects[2].0, &["--yes"]).await;
+    let said = incident.reconcile(&dialects[2].0, &["--happened=*", "--yes"]).await;
     assert!(said.code == 0 && said.text.ends_with("50 decisions are written.\n"), "{said:?}");
     let log = incident.idem(&["log"]).await.text;
     assert!(
@@ -59,7 +63,11 @@ async fn fifty_are_settled_from_one_file_in_each_dialect(incident: Incident) {
     for order in 1..=50 {
         assert_eq!(incident.retry(order).await, Some(json!(format!("ch_{order}"))));
     }
-    assert_eq!(incident.reconcile(&dialects[2].0, &["--yes"]).await.code, 3, "nothing is decided twice");
+    assert_eq!(
+        incident.reconcile(&dialects[2].0, &["--happened=*", "--yes"]).await.code,
+        3,
+        "nothing is decided twice"
+    );
 }
 
 async fn what_a_file_does_not_say_clearly_stays_in_doubt(incident: Incident) {
@@ -137,7 +145,7 @@ async fn a_reference_decides_only_if_it_names_one_call() {
     let said = incident
         .reconcile(
             "Reference,id\ninvoice 1,ch_1\ninvoice 3,ch_3\ninvoice,ch_4",
-            &["--effect=charge", "--all-rows", "--dry-run"],
+            &["--happened=*", "--effect=charge", "--all-rows", "--dry-run"],
         )
         .await;
     assert!(
@@ -158,15 +166,15 @@ async fn the_row_of_an_ended_operation_does_not_decide_a_later_one(incident: Inc
     incident.send(1, "invoice 1", Some(json!("ch_1"))).await.expect("paid");
     incident.send(2, "invoice 1", None).await;
     incident.send(3, "invoice 3", None).await;
-    for row in ["not done,", "happened,ch_1"] {
+    for (row, cause) in
+        [("not done,", "row 2: it matches only by"), ("happened,ch_1", "row 2: the key fits several calls")]
+    {
         let file = format!("reference,status,id\ninvoice 1,{row}\ninvoice 3,happened,ch_3");
         let said = incident.reconcile(file, &["--effect=charge", "--all-rows", "--dry-run"]).await;
-        assert!(
-            said.text.contains("row 2: the key fits several calls") && said.text.contains("decides 1 of 2"),
-            "{said:?}"
-        );
+        assert!(said.text.contains(cause) && said.text.contains("decides 1 of 2"), "{said:?}");
     }
-    let said = incident.reconcile(format!("key,id\n{},ch_2", incident.key(2)), &["--dry-run"]).await;
+    let said =
+        incident.reconcile(format!("key,id\n{},ch_2", incident.key(2)), &["--happened=*", "--dry-run"]).await;
     assert!(said.text.contains("decides 1 of 2"), "{said:?}");
 }
 

@@ -142,7 +142,7 @@ async fn by_reference_the_id_of_a_payment_is_never_booked_as_its_refund() {
 }
 
 #[tokio::test]
-async fn a_shared_reference_decides_if_the_filter_leaves_out_the_row_of_the_payment() {
+async fn a_shared_reference_decides_only_for_the_named_effect() {
     let it = Incident::on_sqlite().await;
     it.payment(101, Some(1), json!({ "id": "tr_gHwKcRtMyb", "customer": "cus_77" })).await;
     it.lose([1]).await;
@@ -163,41 +163,29 @@ async fn a_shared_reference_decides_if_the_filter_leaves_out_the_row_of_the_paym
     ] {
         assert_eq!(it.preview(export(rows), flags, &remedy).await, NONE, "{rows:?}");
     }
-    // A filter on the status keeps a failed try of the payment as well as one of the refund.
-    let file = export(&[("Payment", "Failed", "tr_first", 1), payment, refund]);
-    assert_eq!(it.preview(file, &["--not-done=Failed", "--where=Status=Failed"], &remedy).await, NONE);
     // The filter does not tell two refunds apart.
     it.send(103, &reference(1), Some(json!("re_0"))).await;
-    let file = export(&[payment, ("Fee", "Completed", "re_0", 1), ("Refund", "Denied", "re_2", 1)]);
+    let file = export(&[payment, ("Fee", "Completed", "re_0", 1), ("Refund", "Completed", "re_2", 1)]);
     assert_eq!(
-        it.preview(
-            file,
-            &["--not-done=Denied", REFUNDS],
-            &["the key fits several calls", "also the reference of charge of"]
-        )
-        .await,
+        it.preview(file, &stated, &["the key fits several calls", "also the reference of charge of"]).await,
         NONE
     );
 }
 
 #[tokio::test]
-async fn a_row_without_an_id_decides_nothing_if_it_may_be_about_another_try() {
+async fn a_row_that_has_only_a_reference_and_no_id_decides_nothing() {
     let it = Incident::on_sqlite().await;
-    it.lose([1, 2]).await;
-    it.operate(3, vec![("charge", Some(1), Reply::Refusal)]).await;
-    let file = export(&[("Refund", "failed", "re_1", 1), ("Refund", "failed", "re_2", 2)]);
-    let cause = ["row 2: the row may be about an earlier try"];
-    assert_eq!(
-        it.preview(&file, &["--not-done=failed", REFUNDS, ABOUT_REFUNDS], &cause).await,
-        ["invoice 2 again"]
-    );
-    let declined = ["--happened=failed=Declined", REFUNDS, ABOUT_REFUNDS];
-    assert_eq!(it.preview(&file, &declined, &cause).await, ["Declined invoice 2"]);
-
-    // The other try is an earlier run of the same operation.
-    it.reconcile(&file, &["--not-done=failed", REFUNDS, ABOUT_REFUNDS, "--yes"]).await;
-    it.lose([2]).await;
-    assert_eq!(it.preview(&file, &declined, &["row 3: the operation has run again"]).await, NONE);
+    it.lose([1]).await;
+    let file = export(&[("Refund", "failed", "re_1", 1)]);
+    for meaning in ["--not-done=failed", "--happened=failed=Declined"] {
+        for filter in [REFUNDS, "--where=Currency=USD", "--all-rows"] {
+            let cause = [
+                "row 2: it matches only by its reference and has no id",
+                "provider keys or the console's list",
+            ];
+            assert_eq!(it.preview(&file, &[meaning, filter, ABOUT_REFUNDS], &cause).await, NONE);
+        }
+    }
 }
 
 #[tokio::test]
@@ -214,11 +202,9 @@ async fn two_ids_for_one_reference_hold_up_only_that_operation() {
 }
 
 #[tokio::test]
-async fn two_columns_and_a_result_without_brackets_get_a_warning() {
+async fn a_result_without_brackets_gets_a_warning() {
     let it = Incident::on_sqlite().await;
     it.lose([1]).await;
-    let warning = ["Warning: row 2: the file has no status"];
-    assert_eq!(it.preview("key,id\nK1,re_1", &[], &warning).await, ["re_1 invoice 1"]);
     let file = "key,status,Charge ID\nK1,paid,ch_1";
     it.preview(file, &["--happened=paid=Charge ID"], &["Warning: the result", "write <Charge ID>"]).await;
 }

@@ -6,6 +6,8 @@ mod answered;
 mod cards;
 mod causes;
 mod customers;
+mod embedded;
+mod guesses;
 mod log;
 mod model;
 mod operator;
@@ -259,10 +261,9 @@ async fn dead_letters_are_retried_although_the_jobs_cannot_be_listed(incident: I
         sqlx::raw_sql(damage).execute(store.pool()).await.expect("renamed");
     });
     assert_ne!(incident.idem(&["jobs"]).await.code, 0);
-    assert_eq!(
-        incident.tells(&["outbox", "retry", "--yes"], 0, &[]).await,
-        "1 message will be sent again.\n"
-    );
+    incident
+        .tells(&["outbox", "retry", "--yes"], 0, &["could not be read", "1 message will be sent again."])
+        .await;
 }
 
 async fn a_sealed_job_needs_the_keyring_or_is_discarded(incident: Incident) {

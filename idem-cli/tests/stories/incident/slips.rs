@@ -54,7 +54,7 @@ pub(super) const NONE: [&str; 0] = [];
 async fn a_status_is_never_taken_for_a_result(incident: Incident) {
     incident.lose([9]).await;
     assert_eq!(incident.preview("key,Error\nK9,E4012", &[], &["every row (*)"]).await, NONE);
-    assert_eq!(incident.preview("key,id\nK9,re_9", &[], &[]).await, ["re_9 invoice 9"]);
+    assert_eq!(incident.preview("key,id\nK9,re_9", &["--happened=*"], &[]).await, ["re_9 invoice 9"]);
     let it = incident.with_earlier(["re_1001", "re_1002"], 8).await;
     let statuses = "Idempotency key,Result\nK1,succeeded\nK2,failed";
     assert_eq!(
@@ -72,7 +72,10 @@ async fn a_status_is_never_taken_for_a_result(incident: Incident) {
     }
     let said = "key,status,id\nK1,happened,#NV\nK2,happened,not found\nK3,happened,0\nK4,happened,re_4";
     assert_eq!(it.preview(said, &[], &["placeholder", "is no id"]).await, ["re_4 invoice 4"]);
-    assert_eq!(it.preview("key,result,\nK1,re_1,\nK2,failed,", &[], &[]).await, ["re_1 invoice 1"]);
+    assert_eq!(
+        it.preview("key,result,\nK1,re_1,\nK2,failed,", &["--happened=*"], &[]).await,
+        ["re_1 invoice 1"]
+    );
 }
 
 async fn a_row_that_contradicts_itself_decides_nothing(incident: Incident) {
@@ -116,10 +119,12 @@ async fn the_row_of_another_call_decides_nothing(incident: Incident) {
     ];
     let causes = ["row 2: its id is a result of", "rows of other calls"];
     assert_eq!(incident.preview(&file, &flags[..2], &causes).await, NONE);
-    let causes = ["row 4: the row may be about an earlier try", "Type: Refund; Status: Completed"];
+    let causes = ["row 4: it matches only by its reference", "Type: Refund; Status: Completed"];
     assert_eq!(incident.preview(&file, &flags, &causes).await, ["1JU08902781691411 invoice 2"]);
     // A capture returns the id of its payment, and a provider key proves which call a row is about.
-    let capture = incident.preview("key,id\nK1,5TY05013RG002845M", &[], &["Warning: row 2: its id"]).await;
+    let capture = incident
+        .preview("key,id\nK1,5TY05013RG002845M", &["--happened=*"], &["Warning: row 2: its id"])
+        .await;
     assert_eq!(capture, ["5TY05013RG002845M invoice 1"]);
 }
 
@@ -172,7 +177,7 @@ async fn encodings_footers_and_ragged_rows(incident: Incident) {
     let unused = b"key;status;id;Geb\xfchr\nK1;happened;re_1;\x80\nK2;not done;;\x80";
     assert_eq!(it.preview(unused, &[], &[]).await, both);
     let stored = ["row 2: the result has another encoding"];
-    assert_eq!(it.preview(b"key;status;id\nK1;happened;re_\xe91", &[], &stored).await, NONE);
+    assert_eq!(it.preview(b"key;status;id\nK1;happened;re_\xe91\n", &[], &stored).await, NONE);
     let russian =
         b"key;status;id\nK1;\xc8\xf1\xef\xee\xeb\xed\xe5\xed;re_1\nK2;\xce\xf2\xea\xeb\xee\xed\xe5\xed;re_2";
     for flag in ["--happened=Исполнен", "--happened=��������"] {
@@ -279,7 +284,8 @@ async fn an_untidy_export_of_a_true_ledger_moves_no_money_twice(incident: Incide
     const ORDERS: u32 = 12;
     let id = |order: u32| format!("8AB{order:05}CD678901E");
     let it = incident.with_earlier([&id(1001), &id(1002)], ORDERS).await;
-    let (seeds, mut decided) = (env::var("IDEM_SEEDS").map_or(40, |it| it.parse().expect("a number")), 0);
+    let seeds = env::var("IDEM_SEEDS").map_or(40, |it| it.parse().expect("a number"));
+    let (mut decided, mut deciding) = (0, 0);
     for seed in 0..seeds {
         let mut random = fastrand::Rng::with_seed(seed);
         let (has_status, by_reference) = (random.u8(..4) > 0, random.bool());
@@ -324,7 +330,9 @@ async fn an_untidy_export_of_a_true_ledger_moves_no_money_twice(incident: Incide
         let flags =
             [("Paid", "--happened=Paid"), ("Failed", "--not-done=Failed"), ("Received", "--ignore=Received")];
         let flags = flags.iter().filter(|(status, _)| file.contains(status)).map(|(_, flag)| *flag);
+        deciding += u64::from(has_status && !by_reference);
         for finding in it.preview(&file, &flags.collect::<Vec<_>>(), &[]).await {
+            assert!(has_status, "seed {seed}: {finding}\n{file}");
             let is_true = |order| match order % 2 {
                 0 => finding == format!("{} invoice {order}", id(order)),
                 _ => finding == format!("invoice {order} again"),
@@ -333,7 +341,7 @@ async fn an_untidy_export_of_a_true_ledger_moves_no_money_twice(incident: Incide
             decided += 1;
         }
     }
-    assert!(decided > 3 * seeds, "only {decided} decisions");
+    assert!(decided > 3 * deciding && deciding > seeds / 4, "only {decided} decisions");
 }
 
 #[tokio::test]
@@ -356,7 +364,7 @@ async fn a_search_that_finds_part_of_a_reference_says_what_it_leaves_out() {
     it.send(1, "300 cents of order-77", None).await;
     for (text, has_note) in [("order-77", true), ("300 cents of order-77", false), ("order-1", false)] {
         let said = it.idem(&["find", text]).await;
-        assert!(said.code == 0 && said.text.contains("whole reference") == has_note, "{said:?}");
+        assert!(said.code == 0 && said.text.contains("only by its whole reference") == has_note, "{said:?}");
     }
     assert!(it.idem(&["find", "order-78"]).await.text.contains("whole reference"));
 }

@@ -53,6 +53,8 @@ impl PostgresJournal {
     /// Opens the journal in the schema of the search path that has its table. If no schema has one, creates the table in the first
     /// schema of the search path.
     ///
+    /// The journal has whole requests and responses, and sends them as your pool does. So give that pool TLS.
+    ///
     /// # Errors
     /// `Invalid` if several schemas have such a table, or one outside the search path, or only one that this
     /// role may not use: use [`open_in`](Self::open_in) with the right one. Also if the search path has no

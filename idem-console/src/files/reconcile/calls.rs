@@ -169,7 +169,7 @@ pub(crate) fn export(cases: &[Case]) -> Result<Vec<u8>, csv::Error> {
         "effect",
         "began",
         VERSION,
-        "status",
+        "status (happened or not done)",
         "result",
     ])?;
     // A spreadsheet would run text that looks like a formula, also after a semicolon if it splits there.

@@ -16,10 +16,7 @@ pub(super) const FILLED_DOWN: &str =
 pub(super) const TWO_IDS: &str = "one reference has several ids; if the file has rows of other calls, such as \
     payments beside refunds, keep those of one kind with a filter";
 
-/// Ways out, each of which is added to a cause only where it helps.
-pub(super) const EXPORT_THE_OTHER: &str =
-    ", or export the row of that call too, so that the filter leaves it out";
-
+/// A way out. Each is added to a cause only where it helps.
 pub(super) fn filter(audience: Audience) -> String {
     Flag::Where.after(", or keep the rows of one kind with a filter", audience)
 }
@@ -58,10 +55,11 @@ pub(super) fn shared_reference(sharing: &[&Other], columns: &Columns<'_>) -> Str
     )
 }
 
-pub(super) fn other_try(failed: &str) -> String {
+pub(super) fn without_id(columns: &Columns<'_>) -> String {
     format!(
-        "the row may be about an earlier try or a later one, since the operation {failed} of this account has \
-         failed; settle it by hand, or with the console's list"
+        "it matches only by its reference and has no id, so it may be about another call or an earlier try; for a \
+         decline or a call that was not done, {}",
+        use_keys(columns)
     )
 }
 

@@ -22,6 +22,8 @@ pub(super) struct Columns<'a> {
     /// The rows below the header.
     pub(super) rows: &'a [Row],
     pub(super) widths: Widths,
+    /// Whether neither a line end nor a quote ends the file.
+    pub(super) ends_in_cell: bool,
     pub(super) filter: Option<(usize, String)>,
     pub(super) key: Option<usize>,
     pub(super) status: Option<usize>,
@@ -54,7 +56,7 @@ impl<'a> Columns<'a> {
         let mut above = sheet.rows.iter().take_while(|row| row.number <= header.number);
         if let Some(row) = above.find(|row| row.cells.iter().any(|cell| calls.is_id(cell))) {
             return Err(Refused::Decision(format!(
-                "row {} has a key, and no header was found above it: add one, such as `key,result`",
+                "row {} has a key, and no header was found above it: add one, such as `key,status,result`",
                 row.number
             )));
         }
@@ -87,6 +89,7 @@ impl<'a> Columns<'a> {
             header,
             rows,
             widths: Widths::of(sheet, header, rows),
+            ends_in_cell: !sheet.text.ends_with(['\n', '"']),
             filter: filter.transpose()?,
             key,
             status,

@@ -34,9 +34,7 @@ impl Desk {
                 let [happened, not_done] = said.entry(call).or_default();
                 match columns.read(row, reading, false) {
                     it if it.says == Ok(None) => not_done.push(row.number),
-                    it if it.result().is_some_and(|result| !it.is_assumed || result.has_id()) => {
-                        happened.push(row.number);
-                    }
+                    it if it.result().is_some() => happened.push(row.number),
                     _ => {}
                 }
             }

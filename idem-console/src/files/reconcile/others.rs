@@ -3,13 +3,11 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::{Duration, SystemTime},
 };
 
 use idem_core::{
-    Scope,
     admin::{Filter, Notes, Recorded, Wanted},
-    store::{OperationId, Record, State},
+    store::{OperationId, Record},
 };
 
 use super::Progress;
@@ -19,8 +17,6 @@ use crate::{
     text::{provider_ids::values_in, sanitize::visible},
 };
 
-/// How long before a call a failed try may have had its reference.
-const EARLIER: Duration = Duration::from_hours(24);
 const PAGE: u32 = 500;
 
 /// An effect of a record.
@@ -38,8 +34,6 @@ pub(super) struct Other {
 pub(super) struct Others {
     by_reference: HashMap<String, Vec<Arc<Other>>>,
     by_id: HashMap<String, Vec<Arc<Other>>>,
-    /// When each account began operations that did nothing, and their names. Such a record has lost its reference.
-    failed: HashMap<Scope, Vec<(SystemTime, String)>>,
 }
 
 impl Others {
@@ -49,10 +43,6 @@ impl Others {
     }
 
     fn note(&mut self, record: &Record) {
-        if matches!(record.state, State::Failed { .. }) {
-            let failures = self.failed.entry(record.id.scope().clone()).or_default();
-            failures.push((record.created_at, record.id.name()));
-        }
         let notes = Notes::of(record);
         for Recorded { name: effect, result } in Recorded::of(record).unwrap_or_default() {
             let reference = notes.reference(&effect).map(|it| visible(it).trim().to_owned());
@@ -95,13 +85,6 @@ impl Others {
     pub(super) fn owner(&self, ids: &[String], record: &Record, effect: &str) -> Option<&Other> {
         let owners = self.owners(ids, record, effect);
         owners.max_by_key(|other| (other.effect == effect, other.operation != record.operation))
-    }
-
-    /// Names an operation of the same account that has failed in the day before this one began, or since.
-    pub(super) fn failure_near(&self, record: &Record) -> Option<&str> {
-        let is_near = |at: SystemTime| record.created_at.duration_since(at).unwrap_or_default() < EARLIER;
-        let mut failures = self.failed.get(record.id.scope()).into_iter().flatten();
-        failures.find(|(at, _)| is_near(*at)).map(|(_, name)| name.as_str())
     }
 }
 

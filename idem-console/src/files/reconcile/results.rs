@@ -1,25 +1,18 @@
 //! Compares the cells that become results with the ids that earlier calls have returned.
 
+use idem_core::admin::Notes;
 use serde_json::Value;
 
-use super::{
-    Remarks, Rows,
-    calls::Calls,
-    columns::Columns,
-    rows::{NO_STATUS, Said},
-    template::ROUNDED,
-};
+use super::{Remarks, Rows, calls::Calls, columns::Columns, rows::Said, template::ROUNDED};
 use crate::text::flag::Flag;
 use crate::{
     Desk,
-    decisions::result_shape::Known,
-    text::provider_ids::{has_form_of, ids_in, is_formatted_number, is_id, is_like, values_in},
+    decisions::result_shape::{Known, is_scalar},
+    text::provider_ids::{has_form_of, ids_in, is_formatted_number, is_like, values_in},
 };
 
 const NO_ID: &str = "the result is no id, unlike the earlier ones; give its status a result of its own, or accept \
     results of any shape";
-const ASSUMED: &str = "the file has no status, so the call counts as done only because the cell looks like a result; \
-    check that this column has no error codes";
 
 impl Desk {
     /// Refuses each row whose result is a status or a damaged number, and leaves only real ids in the others.
@@ -35,13 +28,11 @@ impl Desk {
         let mut all = Vec::new();
         for (call, rows) in rows.iter_mut().filter(|(_, rows)| rows.iter().any(|it| it.result().is_some())) {
             let Some(case) = calls.case(*call) else { continue };
-            all.push((
-                call.effect,
-                rows,
-                self.last_results(case, call.effect, known).await.unwrap_or_default(),
-            ));
+            let is_scalar = Notes::of(&case.record).expected(call.effect).is_some_and(is_scalar);
+            let results = self.last_results(case, call.effect, known).await.unwrap_or_default();
+            all.push((call.effect, rows, results, is_scalar));
         }
-        for (effect, rows, mut results) in all {
+        for (effect, rows, mut results, is_scalar) in all {
             // The name of an effect stands for one provider account, also in a route that has no results yet.
             if results.is_empty() {
                 let same = known.iter().filter(|((_, name), _)| name == effect);
@@ -49,7 +40,8 @@ impl Desk {
             }
             let ids = results.iter().flat_map(ids_in).collect();
             let values = results.iter().flat_map(values_in).collect();
-            let earlier = Earlier { results, ids, values };
+            let are_numbers = is_scalar || results.iter().any(Value::is_number);
+            let earlier = Earlier { results, ids, values, are_numbers };
             for said in rows {
                 if let Err(why) = earlier.compare(said, columns, any_shape, warnings) {
                     said.says = Err(why);
@@ -65,6 +57,8 @@ struct Earlier {
     /// What looks like an id in them, and what could be one.
     ids: Vec<String>,
     values: Vec<String>,
+    /// Whether one of them, or the recorded type, is a number.
+    are_numbers: bool,
 }
 
 impl Earlier {
@@ -82,14 +76,7 @@ impl Earlier {
         }
         let text_of = |it: &Value| it.as_str().map_or_else(|| it.to_string(), Into::into);
         let is_known = self.results.iter().any(|it| text_of(it) == filled.result);
-        let is_vouched = if self.ids.is_empty() {
-            filled.is_called_id && filled.ids.iter().all(|it| is_id(it))
-        } else {
-            filled.ids.iter().all(|cell| self.ids.iter().any(|it| is_like(it, cell)))
-        };
-        if said.is_assumed && !is_known && (filled.ids.is_empty() || !is_vouched) {
-            return Err(format!("the cell is not like an earlier id, and {NO_STATUS}"));
-        }
+        let is_vouched = filled.ids.iter().all(|cell| self.ids.iter().any(|it| is_like(it, cell)));
         if !self.ids.is_empty() && !is_known && !any_shape {
             if !columns.is_whole(said.row) && !is_vouched {
                 return Err(format!("its result is unlike the earlier ids, and {}", columns.widths.ragged()));
@@ -108,17 +95,12 @@ impl Earlier {
         if !self.ids.is_empty() && !filled.ids.iter().all(is_usual) {
             warnings.add("its id is unlike the earlier ones in prefix, alphabet or length", said.row);
         }
-        if said.is_assumed {
-            warnings.add(ASSUMED, said.row);
-        }
         if filled.may_be_rounded {
             warnings.add("the number ends in zeros, as if a spreadsheet had rounded it", said.row);
-            // `any_shape` would turn the id into a JSON number.
-            if filled.result.bytes().all(|it| it.is_ascii_digit())
-                && !self.results.iter().any(Value::is_number)
-            {
-                filled.result = format!("\"{}\"", filled.result);
-            }
+        }
+        // `any_shape`, which a decline needs, would turn each id of digits into a JSON number.
+        if any_shape && filled.is_cell_of_digits && !self.are_numbers {
+            filled.result = format!("\"{}\"", filled.result);
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Finds references and ids that stand for more than one call, and so prove nothing about either.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use idem_core::{admin::Recorded, store::Record};
 
@@ -10,19 +10,9 @@ use super::{
     causes,
     columns::Columns,
     others::{Other, Others},
-    rows::{HAS_RUN_AGAIN, Said},
+    rows::Said,
 };
-use crate::{
-    Case,
-    files::sheet::Row,
-    text::{
-        provider_ids::{is_id, names_an_id},
-        sanitize::visible,
-    },
-};
-
-/// The rows of each call's reference that the filter leaves out.
-pub(super) type FilteredOut<'a> = BTreeMap<Call<'a>, Vec<&'a Row>>;
+use crate::{Case, text::sanitize::visible};
 
 /// The file and the records, as each row is compared with them.
 pub(super) struct Comparison<'a> {
@@ -30,7 +20,6 @@ pub(super) struct Comparison<'a> {
     columns: &'a Columns<'a>,
     /// The column of the references.
     key: usize,
-    filtered_out: FilteredOut<'a>,
     /// The calls for which the file gives these ids together, and those for which it gives this one.
     by_ids: HashMap<Vec<String>, Vec<Call<'a>>>,
     by_id: HashMap<String, Vec<Call<'a>>>,
@@ -53,12 +42,7 @@ enum About {
 }
 
 impl<'a> Comparison<'a> {
-    pub(super) fn of(
-        rows: &Rows<'a>,
-        columns: &'a Columns<'a>,
-        key: usize,
-        filtered_out: FilteredOut<'a>,
-    ) -> Self {
+    pub(super) fn of(rows: &Rows<'a>, columns: &'a Columns<'a>, key: usize) -> Self {
         let mut others = Others::default();
         let mut by_ids = HashMap::<_, Vec<_>>::new();
         let mut by_id = HashMap::<_, Vec<_>>::new();
@@ -71,7 +55,7 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
-        Self { others, columns, key, filtered_out, by_ids, by_id }
+        Self { others, columns, key, by_ids, by_id }
     }
 
     /// Refuses each row whose reference or id also belongs to another call.
@@ -139,22 +123,20 @@ impl<'a> Comparison<'a> {
         let owner = self.others.owner(ids, record, call.effect);
         let is_other_call = |it: &Call<'a>| *it != call;
         if said.is_by_reference {
-            let sharing = self.calls_in_the_way(said, call, record, about);
+            // Only an id can show that the row is about another call or another try.
+            if ids.is_empty() {
+                return Verdict::Refusal(causes::without_id(self.columns));
+            }
+            let mut sharing = self.others.sharing(&self.reference(said), record, call.effect);
+            sharing.retain(|other| about == About::AnyEffect || other.effect == call.effect);
             if !sharing.is_empty() {
                 let why = causes::shared_reference(&sharing, self.columns);
                 return match owner.filter(|it| it.effect != call.effect) {
                     Some(owner) if !self.returns_its_reference(said, call, record, about) => {
                         Verdict::RowOfOtherCall(why + &self.filter_advice(), owner)
                     }
-                    Some(_) | None => Verdict::Refusal(why + &self.advice_to_leave_out(&sharing, said, call)),
+                    Some(_) | None => Verdict::Refusal(why),
                 };
-            }
-            if let Some(failed) = self.others.failure_near(record).filter(|_| ids.is_empty()) {
-                return Verdict::Refusal(causes::other_try(failed));
-            }
-            // Our own list has the version of the record, which tells its runs apart.
-            if ids.is_empty() && record.token > 1 && self.columns.version.is_none() {
-                return Verdict::Refusal(HAS_RUN_AGAIN.to_owned());
             }
         }
         if !ids.is_empty() && self.by_ids.get(ids).into_iter().flatten().any(is_other_call) {
@@ -207,23 +189,6 @@ impl<'a> Comparison<'a> {
         visible(said.row.cell(self.key))
     }
 
-    /// Returns the other calls with the row's reference that the row may be about.
-    fn calls_in_the_way(
-        &self,
-        said: &Said<'_>,
-        call: Call<'a>,
-        record: &Record,
-        about: About,
-    ) -> Vec<&Other> {
-        let mut sharing = self.others.sharing(&self.reference(said), record, call.effect);
-        // Only an id can show that the person is wrong, and a wrong "not done" moves money twice.
-        if about == About::OneEffect && !said.ids().is_empty() {
-            sharing.retain(|other| other.effect == call.effect);
-        }
-        sharing.retain(|other| !self.is_filtered_out(other, said, call));
-        sharing
-    }
-
     /// Whether the call acts on an object that its operation has created, and returns that object's id, as the
     /// confirmation of a payment does. Only a person can say that the row is about such a call.
     fn returns_its_reference(&self, said: &Said<'_>, call: Call<'_>, record: &Record, about: About) -> bool {
@@ -238,35 +203,6 @@ impl<'a> Comparison<'a> {
 
     fn filter_advice(&self) -> String {
         if self.columns.filter.is_none() { causes::filter(self.columns.audience) } else { String::new() }
-    }
-
-    /// Says how the filter can show that the row is not about these calls, unless the person has tried that.
-    fn advice_to_leave_out(&self, sharing: &[&Other], said: &Said<'_>, call: Call<'a>) -> String {
-        let can_have_a_row = |other: &&Other| other.effect != call.effect && !other.values.is_empty();
-        if !sharing.iter().all(can_have_a_row) {
-            return String::new();
-        }
-        let has_no_other_row = self.columns.filter.is_some() && !self.filtered_out.contains_key(&call);
-        // For a row with an id, it is easier to name the effect.
-        if has_no_other_row && said.ids().is_empty() {
-            causes::EXPORT_THE_OTHER.to_owned()
-        } else {
-            self.filter_advice()
-        }
-    }
-
-    /// Whether the filter leaves out the row of another kind of call with the same reference. That row has the
-    /// call's stored id, and unlike a customer's id, the kept row does not have it in that column too.
-    fn is_filtered_out(&self, other: &Other, kept: &Said<'_>, call: Call<'a>) -> bool {
-        let has_its_id = |row: &&Row| {
-            row.cells.iter().enumerate().any(|(at, cell)| {
-                let is_an_id = is_id(cell) || names_an_id(self.columns.header.cell(at));
-                is_an_id && other.values.contains(cell) && kept.row.cell(at) != cell
-            })
-        };
-        let left_out = self.filtered_out.get(&call).into_iter().flatten();
-        let mut other_kinds = left_out.filter(|row| self.columns.is_of_another_kind(row));
-        other.effect != call.effect && other_kinds.any(has_its_id)
     }
 }
 

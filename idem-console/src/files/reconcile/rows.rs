@@ -10,26 +10,29 @@ use super::{
 use crate::{
     Case, Condition,
     files::sheet::{Row, is_named, undecoded},
-    text::provider_ids::{can_be_id, is_formatted_number, is_id, names_an_id},
+    text::{
+        flag::Flag,
+        provider_ids::{can_be_id, is_formatted_number, is_id, names_an_id},
+    },
 };
 
-pub(super) const HAS_RUN_AGAIN: &str =
+const HAS_RUN_AGAIN: &str =
     "the operation has run again, and the row may be about an earlier call; settle it by hand";
+const CUT: &str =
+    "the file has no line end after this cell, which may be cut short; check the cell, and add a line end";
 
 /// What a row says about a call.
 pub(super) struct Said<'a> {
     pub(super) row: &'a Row,
     /// An export also has the rows of other calls with the same reference.
     pub(super) is_by_reference: bool,
-    /// Nobody has said that the call happened: the file has only keys and results.
-    pub(super) is_assumed: bool,
     /// The result, if the call happened. The error says why the row cannot be used.
     pub(super) says: Result<Option<Filled>, String>,
 }
 
 impl<'a> Said<'a> {
     pub(super) fn refused(row: &'a Row, why: &str) -> Self {
-        Self { row, is_by_reference: false, is_assumed: false, says: Err(why.to_owned()) }
+        Self { row, is_by_reference: false, says: Err(why.to_owned()) }
     }
 
     pub(super) fn result(&self) -> Option<&Filled> {
@@ -74,18 +77,13 @@ impl Columns<'_> {
 
     pub(super) fn read<'a>(&self, row: &'a Row, reading: &Reading, is_by_reference: bool) -> Said<'a> {
         let (status, meaning) = (self.status_of(row), self.meaning(row, reading));
-        // Any further column could say that the call has failed.
-        let is_pair = self.status.is_none() && self.header.filled() == 2 && row.filled() <= 2;
-        let is_assumed = is_pair && meaning == Meaning::Unknown;
         let fill = |result: &str| {
             let default = self.default_result();
-            let filled = template::fill(
-                if result.is_empty() { &default } else { result },
-                self.header,
-                row,
-                self.rows,
-                self.audience,
-            )?;
+            let result = if result.is_empty() { &default } else { result };
+            let filled = template::fill(result, self.header, row, self.rows, self.audience)?;
+            if template::columns(result, self.header).into_iter().any(|at| self.may_be_cut(row, at)) {
+                return Err(CUT.to_owned());
+            }
             if filled.result.contains(char::REPLACEMENT_CHARACTER) {
                 return Err(format!("the result {}", undecoded(self.audience)));
             }
@@ -99,11 +97,19 @@ impl Columns<'_> {
                     .to_owned())
             }
             Meaning::NotDone => Ok(None),
-            Meaning::Unknown if is_assumed => fill(""),
-            Meaning::Unknown if self.status.is_none() => Err(NO_STATUS.to_owned()),
+            Meaning::Unknown if self.status.is_none() => Err(Flag::EveryRow.after(NO_STATUS, self.audience)),
             Meaning::Unknown | Meaning::Ignored => Err(format!("say what the status {status:?} means")),
         };
-        Said { row, is_by_reference, is_assumed, says }
+        Said { row, is_by_reference, says }
+    }
+
+    /// Whether the file may have been cut inside this cell, which is then shorter than the others of its column.
+    fn may_be_cut(&self, row: &Row, column: usize) -> bool {
+        let Some((last, others)) = self.rows.split_last().filter(|_| self.ends_in_cell) else { return false };
+        let mut others = others.iter().map(|other| other.cell(column)).filter(|cell| can_be_id(cell));
+        (row.number, column + 1) == (last.number, last.cells.len())
+            && !row.cell(column).is_empty()
+            && others.all(|other| other.len() > row.cell(column).len())
     }
 
     /// A provider gives an id also to what has failed, so only a list that a person has filled in contradicts itself.
@@ -143,7 +149,7 @@ impl Columns<'_> {
     }
 }
 
-pub(super) const NO_STATUS: &str = "no column has a status; choose one, or say what every row (*) means";
+const NO_STATUS: &str = "no column has a status; choose one, or say what every row (*) means";
 
 /// Says why a key that matches nothing may have been that of a call.
 pub(super) fn damage(key: &str, calls: &Calls<'_>) -> Option<String> {

@@ -6,7 +6,6 @@ use super::{
     causes,
     columns::Columns,
     remarks::Remarks,
-    reused::FilteredOut,
     rows::{Said, damage},
     template::Filled,
 };
@@ -23,7 +22,6 @@ const ENDED_EARLIER: &str = "its provider key was replaced, so it says nothing a
 #[derive(Default)]
 pub(super) struct Sorted<'a> {
     pub(super) said: Rows<'a>,
-    pub(super) filtered_out: FilteredOut<'a>,
     /// The rows of calls that are not in doubt.
     pub(super) unmatched: Vec<&'a Row>,
     /// The rows that are left out, although another row says that their call did not happen.
@@ -39,7 +37,7 @@ impl Plan {
         calls: &'a Calls<'_>,
         unusable: &mut Remarks,
     ) -> Sorted<'a> {
-        let Sorted { said: mut rows, mut filtered_out, mut unmatched, mut overruled } = Sorted::default();
+        let Sorted { said: mut rows, mut unmatched, mut overruled } = Sorted::default();
         let mut left_out = Vec::new();
         for row in columns.rows {
             let refused = |why: &str| Said::refused(row, why);
@@ -95,9 +93,6 @@ impl Plan {
         }
         // A wrong "not done" moves money twice, so the other rows of such a call must not vanish.
         for (call, row, meaning) in left_out {
-            if !columns.is_kept(row) {
-                filtered_out.entry(call).or_default().push(row);
-            }
             let Some(rows) = rows.get_mut(&call).filter(|rows| rows.iter().any(|it| it.says == Ok(None)))
             else {
                 continue;
@@ -111,7 +106,7 @@ impl Plan {
                 overruled.push((call, row));
             }
         }
-        Sorted { said: rows, filtered_out, unmatched, overruled }
+        Sorted { said: rows, unmatched, overruled }
     }
 
     fn count(&mut self, status: String, meaning: &Meaning) {

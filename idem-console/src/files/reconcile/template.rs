@@ -25,6 +25,8 @@ pub(super) struct Filled {
     pub(super) is_called_id: bool,
     /// A long number in it ends in zeros, which may have replaced its last digits.
     pub(super) may_be_rounded: bool,
+    /// It comes from the file, and has only digits.
+    pub(super) is_cell_of_digits: bool,
 }
 
 impl Filled {
@@ -135,7 +137,10 @@ pub(super) fn fill(
     result.push_str(rest);
     let ids = own_ids(candidates);
     let is_called_id = ids.iter().any(|it| it.is_called_id);
-    Ok(Filled { result, ids: ids.into_iter().map(|it| it.cell).collect(), is_called_id, may_be_rounded })
+    let is_cell_of_digits =
+        result != template && !result.is_empty() && result.bytes().all(|it| it.is_ascii_digit());
+    let ids = ids.into_iter().map(|it| it.cell).collect();
+    Ok(Filled { result, ids, is_called_id, may_be_rounded, is_cell_of_digits })
 }
 
 /// Leaves out the cells that would make the id of another call look like a new one.

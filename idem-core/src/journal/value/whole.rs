@@ -23,7 +23,7 @@ const MAX_DEPTH: usize = 128;
 
 /// What to do about [`Unread::NewMember`].
 pub(crate) const KEEP_MEMBER: &str = "so it waits for a release that reads it. To retire a member, keep it with \
-    `#[serde(default, skip_serializing)]`, and with a narrower type than `Value` or `IgnoredAny`";
+    `#[serde(default, skip_serializing)]`. Keep one that holds any JSON as a plain `Option<Value>`";
 
 /// Why this code must not use a stored value.
 pub(crate) enum Unread {
@@ -51,10 +51,13 @@ fn has_ignored_member(stored: &str, known: &str, rewrite: fn(&str) -> Option<Str
     let mut ranked: Vec<_> = suspects.into_values().flat_map(|same| same.into_iter().enumerate()).collect();
     ranked.sort_by_key(|(rank, _)| *rank);
     let probes = LEAST_PROBES.max(PROBED_BYTES / stored.len());
+    // A default such as the present time makes each decoding differ, so then it only counts that a probe decodes.
+    let is_known = |json: &str| is_same_json(known, json);
+    let varies = || rewrite(stored).is_none_or(|again| !is_known(&again));
     ranked.into_iter().take(probes).filter_map(|(_, member)| stored.substr_range(member)).any(|place| {
         let mut changed = stored.to_owned();
         changed.replace_range(Range::from(place), NONSENSE);
-        rewrite(&changed).is_some_and(|again| is_same_json(known, &again))
+        rewrite(&changed).is_some_and(|again| is_known(&again) || varies())
     })
 }
 

@@ -8,6 +8,9 @@ use crate::{
     store::{OperationId, Record, RecoveryPoint},
 };
 
+const REASON: &str =
+    "text of at most 1024 bytes, which is 341 characters of Japanese or Chinese, and have no NUL";
+
 /// The decision of an operator or a worker about an operation whose lease is over.
 ///
 /// To reconcile a handler that runs at most once, its scope and key must be known to the provider or be in a
@@ -71,7 +74,7 @@ impl Decided {
             return Err(Invalid::new("decided by", "1 to 255 bytes of text without NUL").seen(by.len()));
         }
         if !is_text(&reason, Self::MAX_REASON) {
-            return Err(Invalid::new("reason", "1 to 1024 bytes of text without NUL").seen(reason.len()));
+            return Err(Invalid::new("reason", REASON).seen(reason.len()));
         }
         Ok(Self { by, reason })
     }
@@ -118,7 +121,7 @@ mod tests {
         let by = "decided by must be 1 to 255 bytes of text without NUL; seen=";
         assert_eq!(refused("anna", "").as_deref(), Some("the reason must be given"));
         assert_eq!(refused(&"a".repeat(256), "why"), Some(format!("{by}256")));
-        let reason = "reason must be 1 to 1024 bytes of text without NUL; seen=";
+        let reason = format!("reason must be {REASON}; seen=");
         assert_eq!(refused("anna", &"é".repeat(513)), Some(format!("{reason}1026")));
         assert_eq!(refused("anna", "a\0"), Some(format!("{reason}2")));
     }

@@ -415,6 +415,7 @@ SELECT
 FROM (SELECT * FROM "public"."idempotency_key" WHERE ended_at IS NULL) k
 WHERE k.created_at >= 'epoch'::timestamptz + $1::bigint * interval '1 microsecond' AND (k.created_at, k.operation) < ('epoch'::timestamptz + $2::bigint * interval '1 microsecond', $3)
   AND k.status = coalesce($4, k.status) AND k.scope = coalesce($5, k.scope) AND k.fingerprint = coalesce($6, k.fingerprint)
+  AND (NOT $10::bool OR k.recovery_point IS DISTINCT FROM 'idem:answered')
   AND ($7::text IS NULL OR k.request_route IN ($7, 'idem:sealed ' || $7) OR substr(k.recovery_data, 1, 1) = decode('00', 'hex')
     OR position(convert_to($8, 'UTF8') IN k.recovery_data) > 0)
 ORDER BY k.created_at DESC, k.operation DESC LIMIT $9
@@ -1453,6 +1454,7 @@ FROM (SELECT * FROM "public"."idempotency_key" WHERE is_late AND created_at > '-
   UNION ALL SELECT * FROM "public"."idempotency_key" WHERE created_at >= coalesce((SELECT min(looked_until) FROM "public"."idempotency_key_late"), '-infinity') AND created_at < 'infinity') k
 WHERE k.created_at >= 'epoch'::timestamptz + $1::bigint * interval '1 microsecond' AND (k.created_at, k.operation) < ('epoch'::timestamptz + $2::bigint * interval '1 microsecond', $3)
   AND k.status = coalesce($4, k.status) AND k.scope = coalesce($5, k.scope) AND k.fingerprint = coalesce($6, k.fingerprint)
+  AND (NOT $10::bool OR k.recovery_point IS DISTINCT FROM 'idem:answered')
   AND ($7::text IS NULL OR k.request_route IN ($7, 'idem:sealed ' || $7) OR substr(k.recovery_data, 1, 1) = decode('00', 'hex')
     OR position(convert_to($8, 'UTF8') IN k.recovery_data) > 0)
 ORDER BY k.created_at DESC, k.operation DESC LIMIT $9
@@ -1473,6 +1475,7 @@ SELECT
 FROM (SELECT * FROM "public"."idempotency_key" WHERE scope = $5 OFFSET 0) k
 WHERE k.created_at >= 'epoch'::timestamptz + $1::bigint * interval '1 microsecond' AND (k.created_at, k.operation) < ('epoch'::timestamptz + $2::bigint * interval '1 microsecond', $3)
   AND k.status = coalesce($4, k.status) AND k.scope = coalesce($5, k.scope) AND k.fingerprint = coalesce($6, k.fingerprint)
+  AND (NOT $10::bool OR k.recovery_point IS DISTINCT FROM 'idem:answered')
   AND ($7::text IS NULL OR k.request_route IN ($7, 'idem:sealed ' || $7) OR substr(k.recovery_data, 1, 1) = decode('00', 'hex')
     OR position(convert_to($8, 'UTF8') IN k.recovery_data) > 0)
 ORDER BY k.created_at DESC, k.operation DESC LIMIT $9
@@ -1493,6 +1496,7 @@ SELECT
 FROM "public"."idempotency_key" k
 WHERE k.created_at >= 'epoch'::timestamptz + $1::bigint * interval '1 microsecond' AND (k.created_at, k.operation) < ('epoch'::timestamptz + $2::bigint * interval '1 microsecond', $3)
   AND k.status = coalesce($4, k.status) AND k.scope = coalesce($5, k.scope) AND k.fingerprint = coalesce($6, k.fingerprint)
+  AND (NOT $10::bool OR k.recovery_point IS DISTINCT FROM 'idem:answered')
   AND ($7::text IS NULL OR k.request_route IN ($7, 'idem:sealed ' || $7) OR substr(k.recovery_data, 1, 1) = decode('00', 'hex')
     OR position(convert_to($8, 'UTF8') IN k.recovery_data) > 0)
 ORDER BY k.created_at DESC, k.operation DESC LIMIT $9

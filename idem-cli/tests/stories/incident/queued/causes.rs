@@ -36,7 +36,7 @@ async fn dead_letters_that_differ_in_an_id_are_one_group_except_in_json(incident
     incident
         .tells(&["outbox", "retry", "--dry-run", "--error", old_form], 0, &["1 dead letter matches"])
         .await;
-    let form = format!("topic=idem.job.payout&action=all&error={}", old_form.replace('#', "%23"));
+    let form = incident.letters_with(&format!("--error={old_form}")).await + "&action=all";
     shop.shows("/letters", Some(&form), &["Retry 1 job?"]).await;
 
     let page = shop.shows("/letters", None, &[cause]).await;
@@ -48,7 +48,7 @@ async fn dead_letters_that_differ_in_an_id_are_one_group_except_in_json(incident
     )
     .await;
     let question = shop.shows("/letters", Some(&format!("action=all&ids={all}")), &["Retry 11 jobs?"]).await;
-    let form = format!("action=all&ids={}&why=x&confirmed=yes", posted_ids(&question)[0]);
+    let form = format!("action=all&ids={}&why=x&confirmed=yes", posted_ids(&question).join("&ids="));
     shop.shows("/letters", Some(&form), &["11 dead letters will", "503 Too Many"]).await;
     shop.shows("/letters", Some(&format!("action=all&ids={all}")), &["no dead letters any more"]).await;
 }

@@ -32,10 +32,11 @@ async fn a_search_of_several_lines_says_what_it_has_not_searched(incident: Incid
         incident.pay(order, json!(format!("ch_{order}"))).await.expect("paid");
     }
     for (text, code) in [("ch_1\nch_2\n", 4), ("order-1\nch_2\n", 0)] {
-        let said = incident.tells(&["find", text], code, &["several lines", "by itself"]).await;
+        let said =
+            incident.tells(&["find", text], code, &["2 words of the text were not tried", "by itself"]).await;
         assert!(!said.contains("300,000"), "{said}");
     }
-    assert!(!incident.tells(&["find", "ch_1\n"], 0, &["300,000"]).await.contains("several lines"));
+    assert!(!incident.tells(&["find", "ch_1\n"], 0, &["300,000"]).await.contains("not tried"));
 }
 
 async fn the_pages_of_a_job_name_the_job_and_no_account(incident: Incident) {

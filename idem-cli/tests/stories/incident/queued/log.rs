@@ -69,16 +69,23 @@ async fn deletions_are_logged(it: Incident) {
     it.tells(&["outbox", "discard", "--error=large", "--why=sent by hand", "--yes"], 0, &[]).await;
     it.tells(&["outbox", "retry", "--yes"], 0, &[]).await;
     let words = it.logged(&[], "words").await;
-    assert!(words[0].starts_with("retried 1 dead letter of order.paid (message "), "{words:?}");
-    assert_eq!(words[1], "discarded 2 dead letters of order.paid");
-    assert_eq!(it.logged(&[], "why").await, ["no reason was given", "sent by hand", "she has left"]);
+    assert!(words[0].starts_with("retried the event order.paid (message "), "{words:?}");
+    assert!(
+        words[1..3].iter().all(|it| it.starts_with("discarded the event order.paid (message ")),
+        "{words:?}"
+    );
+    assert_eq!(
+        it.logged(&[], "why").await,
+        ["no reason was given", "sent by hand", "sent by hand", "she has left"]
+    );
 }
 
 async fn the_log_has_pages_and_filters(it: Incident) {
     it.stop_one().await;
     it.lose(2..=121).await;
     let rows: Vec<_> = (2..=121).map(|order| format!("{},ch_{order}\n", it.key(order))).collect();
-    let said = it.reconcile(format!("key,id\n{}", rows.concat()), &["--yes", "--by=bob"]).await;
+    let said =
+        it.reconcile(format!("key,id\n{}", rows.concat()), &["--happened=*", "--yes", "--by=bob"]).await;
     has(&said.text, &["120 decisions are written"]);
     assert_eq!(it.logged(&["--by=anna"], "why").await, ["customer cancelled"]);
     assert_eq!(it.logged(&["--operation=order-7"], "reference").await, ["invoice 7, 25 EUR"]);

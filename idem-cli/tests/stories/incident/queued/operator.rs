@@ -40,12 +40,21 @@ impl Operator {
         self.read(request.header("content-type", "application/x-www-form-urlencoded")).await
     }
 
-    /// Sends the first form of a page that has this text, with its hidden fields and these others.
+    /// Returns the address to which a form redirects.
+    pub(super) async fn leads_to(&self, path: &str, form: &str) -> String {
+        let request = reqwest::Client::new().post(self.address.clone() + path).body(form.to_owned());
+        let request = request.header("content-type", "application/x-www-form-urlencoded");
+        let request = request.header("cookie", &self.cookie).header("sec-fetch-site", "same-origin");
+        request.send().await.expect("a response").url().as_str().replace(&self.address, "")
+    }
+
+    /// Sends the first form of a page that has this text, with its hidden and ticked fields and these others.
     pub(super) async fn submits(&self, path: &str, page: &str, text: &str, typed: &str) -> String {
         let form = page.split("<form").skip(1).find(|form| form.contains(text)).expect(page);
         let (tag, fields) = form.split("</form>").next().and_then(|it| it.split_once('>')).expect("a form");
         let action = attribute(tag, "action");
-        let hidden = fields.split('<').filter(|tag| tag.contains(r#"type="hidden""#));
+        let hidden =
+            fields.split('<').filter(|tag| tag.contains(r#"type="hidden""#) || tag.contains(" checked>"));
         let hidden =
             hidden.map(|tag| (attribute(tag, "name"), attribute(tag, "value").replace("&#34;", "\"")));
         let mut encoded = reqwest::Url::parse("http://form").expect("an address");
@@ -71,6 +80,13 @@ pub(super) fn has(page: &str, texts: &[&str]) {
 }
 
 impl Incident {
+    /// The field with which a page names the dead letters that `idem outbox` lists with this filter.
+    pub(super) async fn letters_with(&self, filter: &str) -> String {
+        let groups = self.json(&["outbox", filter]).await;
+        let ids = groups.as_array().expect("groups").iter().flat_map(|it| it["ids"].as_array().expect("ids"));
+        format!("ids={}", ids.filter_map(Value::as_str).collect::<Vec<_>>().join("+"))
+    }
+
     /// The address of an operation's page, and its version.
     pub(super) async fn page_of(&self, text: &str) -> (String, String) {
         let shown = self.json(&["show", text]).await;

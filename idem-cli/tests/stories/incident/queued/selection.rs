@@ -85,11 +85,12 @@ async fn a_preview_counts_the_jobs_by_name_and_cause_with_their_times(incident: 
             &[&format!("1 job of pay out, queued for {first}:")],
         )
         .await;
-    shop.shows("/letters", Some("topic=idem.job.pay_out&error=status+%23&action=discard"), &preview).await;
+    let form = incident.letters_with("--topic=idem.job.pay_out").await + "&action=discard";
+    shop.shows("/letters", Some(&form), &preview).await;
 }
 
 #[tokio::test]
-async fn a_preview_of_many_causes_stays_short_and_counts_every_job() {
+async fn a_preview_of_many_causes_lists_each() {
     let incident = Incident::on_sqlite().await;
     let shop = Shop::of(&incident).await;
     let numbered = (0..30).map(|number| format!("no invoice {number}"));
@@ -97,9 +98,9 @@ async fn a_preview_of_many_causes_stays_short_and_counts_every_job() {
         shop.queue("payout", &cause, &cause).await;
     }
     shop.pass(&["payout"], 1).await;
-    let texts = ["30 jobs of payout", ": no invoice #", "7 jobs of payout", ": other causes"];
+    let texts = [": no invoice 0\n", ": no invoice 29\n", ": z\n"];
     let text = incident.tells(&["jobs", "retry", "--name=payout", "--dry-run"], 0, &texts).await;
-    assert_eq!(text.matches("1 job of payout").count(), 19, "{text}");
+    assert_eq!(text.matches("1 job of payout").count(), 56, "{text}");
 }
 
 async fn causes_that_encryption_hides_are_counted(incident: Incident) {

@@ -91,7 +91,7 @@ async fn the_console_confirms_an_action_after_its_redirect() {
     shop.pass(&["payout"], 1).await;
     shop.shows("/job/a", Some("action=cancel&why=x&confirmed=yes"), &["1 job was cancelled."]).await;
     shop.shows("/job/b", Some("action=retry&why=x&confirmed=yes"), &["1 job will be tried again."]).await;
-    let discard = "topic=idem.job.payout&error=closed&action=discard&why=x&confirmed=yes";
-    shop.shows("/letters", Some(discard), &["2 dead letters were discarded."]).await;
+    let discard = incident.letters_with("--error=closed").await + "&action=discard&why=x&confirmed=yes";
+    shop.shows("/letters", Some(&discard), &["2 dead letters were discarded."]).await;
     assert!(!shop.shows("/jobs?cancelled=call+me", None, &[]).await.contains("call me"));
 }

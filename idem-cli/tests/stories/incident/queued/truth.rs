@@ -50,13 +50,14 @@ async fn a_form_that_is_sent_twice_shows_its_first_result(it: Incident) {
         &["Nothing was written", "no longer queued"],
     );
 
-    let of_bob = bob.sends("/letters", "topic=order.paid&error=too+large&action=all").await;
-    let of_anna = anna.sends("/letters", "topic=order.paid&error=too+large&action=discard").await;
+    let letters = it.letters_with("--error=too large").await;
+    let of_bob = bob.sends("/letters", &format!("{letters}&action=all")).await;
+    let of_anna = anna.sends("/letters", &format!("{letters}&action=discard")).await;
     twice("/letters", &of_anna, "5 dead letters were discarded").await;
     let late = bob.submits("/letters", &of_bob, "confirmed", "why=late").await;
     assert!(late.contains("Nothing was changed") && !late.contains("card good"), "{late}");
     let log = it.tells(&["log"], 0, &[]).await;
-    assert!(log.lines().count() == 5 && !log.contains("bob"), "{log}");
+    assert!(log.lines().count() == 9 && !log.contains("bob"), "{log}");
 }
 
 async fn a_hasty_operator_is_told_the_truth_by_clicks(it: Incident) {

@@ -1,54 +1,63 @@
 -- The lists and counts of the console.
 
-PREPARE it (bigint, bigint, uuid, text, text, bytea, text, text, bigint) AS list_newest | list_in_scope | list_in_progress | citus_list_in_progress;
+PREPARE it (bigint, bigint, uuid, text, text, bytea, text, text, bigint, bool) AS list_newest | list_in_scope | list_in_progress | citus_list_in_progress;
 CALL without_indexes();
 INSERT INTO keys (key, operation, created_at) VALUES ('low', id(1), to_timestamp(2)), ('old', id(9), to_timestamp(1)),
   ('high', id(2), to_timestamp(2)), ('cursor', id(3), to_timestamp(2)), ('too old', id(1), to_timestamp(0)),
   ('too new', id(1), to_timestamp(3));
-EXECUTE it (1000000, 2000000, id(3), NULL, 's', NULL, NULL, NULL, 9);
+EXECUTE it (1000000, 2000000, id(3), NULL, 's', NULL, NULL, NULL, 9, false);
 --> key
 --> high
 --> low
 --> old
-EXECUTE it (1000000, 2000000, id(3), NULL, 's', NULL, NULL, NULL, 1);
+EXECUTE it (1000000, 2000000, id(3), NULL, 's', NULL, NULL, NULL, 1, false);
 --> key
 --> high
 DELETE FROM keys;
 INSERT INTO keys (scope, key, status, fingerprint) VALUES ('s', 'it', 'in_progress', '1a'),
   ('t', 'scope', 'in_progress', '1a'), ('s', 'state', 'failed', '1a'), ('s', 'request', 'in_progress', '1b');
-EXECUTE it (1, stamp(1), id(1), 'in_progress', 's', '1a', NULL, NULL, 9);
+EXECUTE it (1, stamp(1), id(1), 'in_progress', 's', '1a', NULL, NULL, 9, false);
 --> key
 --> it
 DELETE FROM keys;
 INSERT INTO keys (key, operation, request_route, recovery_data) VALUES ('request', id(5), 'r', NULL),
   ('sealed', id(4), 'idem:sealed r', NULL), ('journal', id(3), NULL, '{"r"}'), ('long', id(2), NULL, '\000'),
   ('another', id(1), 'rr', '{"rr"}');
-EXECUTE it (1, stamp(1), id(1), NULL, 's', NULL, 'r', '"r"', 9);
+EXECUTE it (1, stamp(1), id(1), NULL, 's', NULL, 'r', '"r"', 9, false);
 --> key
 --> request
 --> sealed
 --> journal
 --> long
+DELETE FROM keys;
+INSERT INTO keys (key, operation, recovery_point) VALUES ('answered', id(3), 'idem:answered'), ('other', id(2), 'P'), ('none', id(1), NULL);
+EXECUTE it (1, stamp(1), id(1), NULL, 's', NULL, NULL, NULL, 9, true);
+--> key
+--> other
+--> none
+EXECUTE it (1, stamp(1), id(1), NULL, 's', NULL, NULL, NULL, 1, false);
+--> key
+--> answered
 
-PREPARE it (bigint, bigint, uuid, text, text, bytea, text, text, bigint) AS list_in_scope;
+PREPARE it (bigint, bigint, uuid, text, text, bytea, text, text, bigint, bool) AS list_in_scope;
 INSERT INTO keys (key) VALUES ('a');
-EXECUTE it (1, stamp(1), id(1), NULL, NULL, NULL, NULL, NULL, 9);
+EXECUTE it (1, stamp(1), id(1), NULL, NULL, NULL, NULL, NULL, 9, false);
 --> key
 
-PREPARE it (bigint, bigint, uuid, text, text, bytea, text, text, bigint) AS list_in_progress;
+PREPARE it (bigint, bigint, uuid, text, text, bytea, text, text, bigint, bool) AS list_in_progress;
 -- It reads only the flagged records, and those that the sweep has not looked at. Each comes once.
 INSERT INTO keys (key, is_late, created_at) VALUES ('flagged', true, in_hours(-9)), ('passed', false, in_hours(-8)),
   ('new', false, in_hours(-2)), ('both', true, in_hours(-1));
 BEGIN; UPDATE idempotency_key_late SET looked_until = in_hours(-5); --
-EXECUTE it (1, stamp(1), id(1), NULL, NULL, NULL, NULL, NULL, 9); ROLLBACK;
+EXECUTE it (1, stamp(1), id(1), NULL, NULL, NULL, NULL, NULL, 9, false); ROLLBACK;
 --> key
 --> both
 --> new
 --> flagged
 
-PREPARE it (bigint, bigint, uuid, text, text, bytea, text, text, bigint) AS citus_list_in_progress;
+PREPARE it (bigint, bigint, uuid, text, text, bytea, text, text, bigint, bool) AS citus_list_in_progress;
 INSERT INTO keys (key, ended_at) VALUES ('open', NULL), ('ended', now());
-EXECUTE it (1, stamp(1), id(1), NULL, NULL, NULL, NULL, NULL, 9);
+EXECUTE it (1, stamp(1), id(1), NULL, NULL, NULL, NULL, NULL, 9, false);
 --> key
 --> open
 

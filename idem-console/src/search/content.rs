@@ -1,0 +1,130 @@
+//! Searches the references, provider keys, results and responses of operations.
+
+use std::collections::BTreeSet;
+
+use idem_core::{
+    admin::{Filter, Wanted},
+    store::Record,
+};
+use uuid::Uuid;
+
+use super::{
+    FOUND,
+    gap::Gap,
+    matches::{Matches, Reason},
+    mentions::{Mentions, has_words},
+    terms::{readings, values, words},
+};
+use crate::{
+    Case, Desk, Refused,
+    desk::{STUCK, store::optional},
+    lists::operations::references,
+    text::{escape::escape_directions, sanitize::visible},
+};
+
+/// If a few words fit more references than this, those are not looked up as a whole.
+const REFERENCES: usize = 3;
+
+impl Desk {
+    /// Adds each waiting operation whose whole reference, key or account is in the text, or whose reference has the
+    /// text as whole words.
+    pub(super) async fn find_waiting(&self, text: &str, found: &mut Matches) -> Result<(), Refused> {
+        let (waiting, count) = self.waiting(|_| true, usize::MAX).await?;
+        found.gaps.extend((count >= STUCK as usize).then_some(Gap::MoreWaiting));
+        let (mentions, plain) = (Mentions::of(text), readings(text).pop().unwrap_or_default());
+        let keys: Vec<_> = words(text).iter().filter_map(|word| provider_key(word)).collect();
+        let reason = |case: &Case| {
+            let (id, references) = (&case.record.id, references(case));
+            let has_text =
+                |it: &String| has_words(&visible(it), &plain) || has_words(&escape_directions(it), &plain);
+            let reasons = [
+                (Reason::Key, mentions.has(id.key().as_str())),
+                (Reason::ProviderKey, has_provider_key(&case.record, &keys)),
+                (Reason::Reference, references.iter().any(|it| mentions.has(it))),
+                (Reason::PartOfReference, !plain.is_empty() && references.iter().any(has_text)),
+                (Reason::Account, mentions.has(id.scope().as_str())),
+            ];
+            reasons.into_iter().find_map(|(reason, has_matched)| has_matched.then_some(reason))
+        };
+        let mut matches: Vec<_> =
+            waiting.into_iter().filter_map(|case| Some((reason(&case)?, case))).collect();
+        matches.sort_by_key(|(reason, _)| *reason);
+        // A text that is one key or reference does not also mean the keys and accounts in it.
+        let mut all = Matches::default();
+        for (reason, case) in &matches {
+            all.add(*reason, [case.clone()]);
+        }
+        let has_exact = all.has_exact(text) || found.has_exact(text);
+        let is_meant = |(reason, case): &(Reason, Case)| {
+            !has_exact || !matches!(reason, Reason::Key | Reason::Account) || all.is_exact(case, text)
+        };
+        for (reason, case) in matches.into_iter().filter(is_meant).take(FOUND) {
+            found.add(reason, [case]);
+        }
+        Ok(())
+    }
+
+    /// Adds the newest operations that have the whole text as a provider key, as a reference, or in a result or a
+    /// response. Without a match, it tries the values in a line of a log, and returns those.
+    pub(super) async fn find_content(&self, text: &str, found: &mut Matches) -> Result<Vec<String>, Refused> {
+        let readings = readings(text);
+        let Some(plain) = readings.last() else { return Ok(Vec::new()) };
+        if let Some(key) = provider_key(plain) {
+            if !found.has(Reason::ProviderKey) {
+                found.add(Reason::ProviderKey, self.ended_with(key).await?);
+            }
+            if found.has(Reason::ProviderKey) {
+                return Ok(Vec::new());
+            }
+        }
+        // An operation that has ended is found only by its whole reference, which one that waits may tell.
+        let wholes = found.cases.iter().flat_map(references).filter(|it| !readings.contains(it));
+        let wholes: BTreeSet<_> = wholes.filter(|it| has_words(it, plain)).collect();
+        for reference in wholes.iter().filter(|_| wholes.len() <= REFERENCES) {
+            found.add(Reason::PartOfReference, self.with_content(reference).await?);
+        }
+        for reading in &readings {
+            let cases = self.with_content(reading).await?;
+            if !cases.is_empty() {
+                found.add(Reason::Content, cases);
+                return Ok(Vec::new());
+            }
+        }
+        let values = if wholes.is_empty() { values(text) } else { Vec::new() };
+        for value in &values {
+            found.add(Reason::Word, self.with_content(value).await?);
+        }
+        Ok(values)
+    }
+
+    async fn with_content(&self, text: &str) -> Result<Vec<Case>, Refused> {
+        let records = self.store.search(&Wanted::Content(text)).await?;
+        if records.is_empty() { Ok(Vec::new()) } else { self.cases(records).await }
+    }
+
+    /// Provider keys are not stored, so this derives those of the newest records until one fits.
+    async fn ended_with(&self, key: Uuid) -> Result<Vec<Case>, Refused> {
+        let mut filter = Filter::default();
+        filter.limit = 500;
+        for _ in 0..Wanted::WINDOW / filter.limit {
+            let Some(page) = optional(self.store.list_records(&filter).await)? else { break };
+            if let Some(record) = page.records.into_iter().find(|record| has_provider_key(record, &[key])) {
+                return self.cases(vec![record]).await;
+            }
+            let Some(next) = page.next else { break };
+            filter.before = next;
+        }
+        Ok(Vec::new())
+    }
+}
+
+/// Reads 32 hex digits, or a UUID of the version that provider keys have.
+pub(super) fn provider_key(text: &str) -> Option<Uuid> {
+    Uuid::try_parse(text).ok().filter(|key| text.len() == 32 || key.get_version_num() == 8)
+}
+
+fn has_provider_key(record: &Record, keys: &[Uuid]) -> bool {
+    let own = if keys.is_empty() { Vec::new() } else { record.provider_keys() };
+    let forms = own.iter().flat_map(|key| [key.hex(), key.uuid()]);
+    forms.filter_map(|form| Uuid::try_parse(&form).ok()).any(|own| keys.contains(&own))
+}
