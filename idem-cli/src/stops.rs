@@ -37,7 +37,7 @@ pub(crate) async fn run(desk: &Desk, database: &Database, order: Order, stop: bo
         (None, None) => Orders::for_one(desk.find_one(&operation).await?, stop)?,
     };
     let words = format!("{}: {}.", desk.place().await?, orders.words());
-    let mut warnings = orders.twin_warnings(desk).await;
+    let mut warnings = orders.warnings(desk).await;
     let twins =
         warnings.iter().map(|warning| format!("\nWarning: {}.", line(warning))).collect::<Vec<_>>().concat();
     if let Some(question) = orders.question().filter(|_| !decision.ask.dry_run)

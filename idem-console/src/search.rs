@@ -46,7 +46,7 @@ impl Matches {
     ///
     /// Unless the text has the name or the id of an operation, it may also be a provider key, a reference, or
     /// a text in a result or a response, such as the id of a charge. That is looked for in the 300,000 newest
-    /// records. If something else has matched, that search gets 30 seconds.
+    /// records. If the text has a key too, that search gets 30 seconds.
     ///
     /// # Errors
     /// As for [`Desk::find`].
@@ -76,6 +76,7 @@ impl Matches {
         found.gaps.extend((found.cases.len() >= FOUND).then_some(Gap::MoreRecords(FOUND)));
         found.sort();
         found.add_twins(desk, is_thorough).await?;
+        found.sort();
         Ok(found)
     }
 
@@ -93,7 +94,7 @@ impl Matches {
         text: &str,
         is_thorough: bool,
     ) -> Result<Vec<String>, Refused> {
-        if self.cases.is_empty() {
+        if !self.has(Reason::Key) {
             return desk.find_content(text, self).await;
         }
         let patience = if is_thorough { THOROUGH } else { PATIENCE };

@@ -147,9 +147,12 @@ impl Orders {
         }
     }
 
-    /// Warns of other operations that may have paid for what a retry pays. Call it before the question.
-    pub async fn twin_warnings(&self, desk: &Desk) -> Vec<String> {
-        if self.stop { Vec::new() } else { desk.warnings_before_retry(&self.cases).await }
+    /// Warns of other operations that may have paid for what a retry pays, and of a log that cannot take the order.
+    /// Call it before the question.
+    pub async fn warnings(&self, desk: &Desk) -> Vec<String> {
+        let mut warnings = if self.stop { Vec::new() } else { desk.warnings_before_retry(&self.cases).await };
+        warnings.extend(desk.warning_of_log().await);
+        warnings
     }
 
     /// Writes the orders one by one, and goes on after a failure.

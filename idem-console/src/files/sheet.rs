@@ -119,7 +119,7 @@ fn split_at_header<'a>(rows: &'a [Row], names: &[&str]) -> Result<(&'a Row, &'a 
         full.min_by_key(|(_, row)| Reverse((known(row), if known(row) > 0 { 0 } else { row.filled() })));
     match header.and_then(|(at, _)| rows.get(at..)?.split_first()) {
         Some(table) => Ok(table),
-        None => refused("the file needs a header and at least two columns, such as `key,result`"),
+        None => refused("the file needs a header and at least two columns, such as `key,status,result`"),
     }
 }
 

@@ -129,6 +129,7 @@ impl Desk {
         let (actions, other_warning) = self.list_actions(&filter).await?;
         let mut entries = filter.select([decisions, actions].concat());
         let mut next = entries.last().filter(|_| entries.len() >= filter.limit as usize).map(cursor_of);
+        let is_cut_short = is_compared && next.is_some();
         if is_compared {
             let message = format!("(message {})", query.subject);
             let is_named = |it: &LogEntry| it.key.as_ref().is_some_and(|key| key.name() == query.subject);
@@ -156,7 +157,9 @@ impl Desk {
                 cursor: cursor_of(entry),
             }
         };
-        let warnings = warning.into_iter().chain(other_warning).collect();
+        let cut_short = is_cut_short
+            .then(|| format!("Only {COMPARED} entries were compared, so older ones may match too"));
+        let warnings = warning.into_iter().chain(other_warning).chain(cut_short).collect();
         Ok(Log { lines: entries.iter().map(line).collect(), next, warnings })
     }
 
@@ -170,8 +173,7 @@ impl Desk {
         let id = Uuid::try_parse(text.trim()).map(|id| id.to_string());
         let name = text.trim().to_ascii_lowercase();
         match self.find_one(text).await {
-            // The entries of a job that had no record yet have only its name.
-            Ok(case) if case.is_job() => Ok(case.name()),
+            // The entries of a job without a record have only its name.
             Err(Refused::NotFound(_)) if id.is_ok() || is_operation_name(&name) => Ok(id.unwrap_or(name)),
             Err(Refused::NotFound(_)) => {
                 let found = Matches::of(self, text, false).await?;

@@ -27,12 +27,13 @@ const REFERENCES: usize = 3;
 
 impl Desk {
     /// Adds each waiting operation whose whole reference, key or account is in the text, or whose reference has the
-    /// text as whole words.
+    /// text or one of its values as whole words.
     pub(super) async fn find_waiting(&self, text: &str, found: &mut Matches) -> Result<(), Refused> {
         let (waiting, count) = self.waiting(|_| true, usize::MAX).await?;
         found.gaps.extend((count >= STUCK as usize).then_some(Gap::MoreWaiting));
         let (mentions, plain) = (Mentions::of(text), readings(text).pop().unwrap_or_default());
         let keys: Vec<_> = words(text).iter().filter_map(|word| provider_key(word)).collect();
+        let values = values(text);
         let reason = |case: &Case| {
             let (id, references) = (&case.record.id, references(case));
             let has_text =
@@ -41,6 +42,7 @@ impl Desk {
                 (Reason::Key, mentions.has(id.key().as_str())),
                 (Reason::ProviderKey, has_provider_key(&case.record, &keys)),
                 (Reason::Reference, references.iter().any(|it| mentions.has(it))),
+                (Reason::Word, references.iter().any(|it| values.iter().any(|value| has_words(it, value)))),
                 (Reason::PartOfReference, !plain.is_empty() && references.iter().any(has_text)),
                 (Reason::Account, mentions.has(id.scope().as_str())),
             ];
@@ -56,7 +58,9 @@ impl Desk {
         }
         let has_exact = all.has_exact(text) || found.has_exact(text);
         let is_meant = |(reason, case): &(Reason, Case)| {
-            !has_exact || !matches!(reason, Reason::Key | Reason::Account) || all.is_exact(case, text)
+            !has_exact
+                || !matches!(reason, Reason::Key | Reason::Word | Reason::Account)
+                || all.is_exact(case, text)
         };
         for (reason, case) in matches.into_iter().filter(is_meant).take(FOUND) {
             found.add(reason, [case]);
@@ -92,6 +96,9 @@ impl Desk {
         }
         let values = if wholes.is_empty() { values(text) } else { Vec::new() };
         for value in &values {
+            if let Some(key) = provider_key(value).filter(|_| !found.has(Reason::ProviderKey)) {
+                found.add(Reason::ProviderKey, self.ended_with(key).await?);
+            }
             found.add(Reason::Word, self.with_content(value).await?);
         }
         Ok(values)

@@ -19,8 +19,8 @@ pub(crate) enum Reason {
     /// The same holds for one word of the text.
     Word,
     PartOfReference,
-    Account,
     Twin,
+    Account,
 }
 
 impl Reason {
@@ -33,8 +33,8 @@ impl Reason {
         (Self::Content, "content", "its reference, a result or its response has the text"),
         (Self::Word, "word", "its reference, a result or its response has one word of the text"),
         (Self::PartOfReference, "part", "the text is only a part of its reference"),
-        (Self::Account, "account", "the text has only its account"),
         (Self::Twin, "twin", "it has the same request as a match"),
+        (Self::Account, "account", "the text has only its account"),
     ];
 }
 

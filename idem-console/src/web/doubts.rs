@@ -117,7 +117,7 @@ async fn seen(desk: &Desk, fields: &Fields) -> Result<(Vec<Case>, Vec<String>), 
             let source = field(fields, &format!("source {operation}")).unwrap_or_default();
             changed.push(match now.iter().find(|case| case.record.operation == *operation) {
                 Some(case) => format!(
-                    "{} has changed since you saw it, and is left as it is. It is now {}, so check that its log agrees \
+                    "{} has changed since you saw it, perhaps by this very form, and is left as it is. It is now {}, so check that its log agrees \
                      with your finding",
                     titled(case, source),
                     case.state_name()
@@ -314,12 +314,9 @@ pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): For
     }
     let decided = frame.desk.decide_all(&proposals, &frame.person.name, get("why")).await;
     let (written, failed) = decided.unwrap_or_else(|refused| (0, vec![refused.to_string()]));
-    // Only a success is remembered as the result of its form, so a reload tries the rest.
-    let (status, typed) = if failed.is_empty() {
-        (StatusCode::OK, Fields::new())
-    } else {
-        (StatusCode::CONFLICT, posted_back(&fields))
-    };
+    // A failure is not remembered as the result of its form, so a reload tries again.
+    let status = if written == 0 && !failed.is_empty() { StatusCode::CONFLICT } else { StatusCode::OK };
+    let typed = if failed.is_empty() { Fields::new() } else { posted_back(&fields) };
     problems.extend(failed);
     Ok((status, page(&DecidedPage { frame, written, problems, typed })).into_response())
 }

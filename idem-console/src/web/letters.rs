@@ -111,16 +111,19 @@ async fn confirm(frame: Frame, action: JobAction, ids: &[String], fields: Fields
         members: Vec::new(),
     };
     let mut boxes: Vec<_> = groups.into_iter().map(of_one).collect();
+    // A person may overlook one error among so many, and only a deletion cannot be made up for.
+    let has_unticked = !rest.is_empty() && action == JobAction::Discard;
     if !rest.is_empty() {
         let ids: Vec<_> = rest.iter().flat_map(|it| it.ids.clone()).collect();
         let label = format!("{} with these other errors", counted(ids.len(), "message", "messages"));
         let members = rest.into_iter().map(|it| it.sentence).collect();
-        boxes.push(Tickbox { ids: ids.join(" "), label, is_ticked: false, members });
+        boxes.push(Tickbox { ids: ids.join(" "), label, is_ticked: !has_unticked, members });
     }
     notes.extend(frame.desk.warning_of_log().await);
     let facts = notes.into_iter().map(|note| ("Warning", note + ".")).collect();
     let groups = causes(&letters, &JobNames::default());
-    let (question, mut words, button) = confirmation(&groups, letters.len(), action == JobAction::Discard);
+    let (question, mut words, button) =
+        confirmation(&groups, letters.len(), action == JobAction::Discard, has_unticked);
     if boxes.len() > 1 {
         words += ". Their errors differ, and only the ticked ones are changed";
     }
@@ -138,10 +141,15 @@ async fn confirm(frame: Frame, action: JobAction, ids: &[String], fields: Fields
 }
 
 /// Returns the question, its explanation and its button.
-fn confirmation(groups: &[LetterGroup], count: usize, is_discarded: bool) -> (String, String, &'static str) {
+fn confirmation(
+    groups: &[LetterGroup],
+    count: usize,
+    is_discarded: bool,
+    has_unticked: bool,
+) -> (String, String, &'static str) {
     let are_jobs = groups.iter().any(|group| group.job().is_some());
-    let what =
-        format!("{count} {}{}", if are_jobs { "job" } else { "message" }, if count == 1 { "" } else { "s" });
+    let count = if are_jobs { counted(count, "job", "jobs") } else { counted(count, "message", "messages") };
+    let what = if has_unticked { format!("up to {count}") } else { count };
     match (is_discarded, are_jobs) {
         (true, true) => {
             let words = "No relay runs them, and later messages of their order keys can go on";

@@ -27,3 +27,16 @@ pub(super) fn depth(count: u64) -> String {
     let shown = number(&count);
     if count == 100_000 { format!("at least {shown}") } else { shown }
 }
+
+/// Splits a sentence into its words, each as the name of an operation with which it begins, and its rest. A
+/// reference may look like a name, and stands in brackets.
+pub(super) fn names_and_words(sentence: &str) -> Vec<(&str, &str)> {
+    let (mut words, mut depth) = (Vec::new(), 0_usize);
+    for word in sentence.split(' ') {
+        let name = word.trim_end_matches([':', ',']);
+        let is_name = depth == 0 && crate::text::stored_error::is_operation_name(name);
+        words.push(word.split_at(if is_name { name.len() } else { 0 }));
+        depth = (depth + word.matches('(').count()).saturating_sub(word.matches(')').count());
+    }
+    words
+}

@@ -47,8 +47,7 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
         } else {
             question
         };
-        let mut warnings = orders.twin_warnings(&frame.desk).await;
-        warnings.extend(frame.desk.warning_of_log().await);
+        let warnings = orders.warnings(&frame.desk).await;
         facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
         let typed = fields.clone();
         fields.push(("shown".to_owned(), names.join(" ")));

@@ -16,7 +16,7 @@ use crate::{KeyId, store::OperationId};
 pub struct LogEntry {
     /// Orders the entries of one time. That of a decision is its operation.
     pub id: Uuid,
-    /// The key that it is about. An action on dead letters has none.
+    /// The key that it is about. An action on an event has none.
     pub key: Option<KeyId>,
     /// The operation that it is about. A job that has not begun has none.
     pub operation: Option<OperationId>,

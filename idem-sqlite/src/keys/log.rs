@@ -45,6 +45,10 @@ impl SqliteStore {
         if !self.has_actions().await? {
             return Err(Failure::invalid("the table of actions is missing: run `idem migrate`"));
         }
+        // The console asks in this way whether it could log, which needs no lock.
+        if actions.is_empty() {
+            return Ok(0);
+        }
         let (mut write, mut added) = (self.database.write().await?, 0);
         for it in actions {
             let (scope, key) = it.key.as_ref().map(|id| (id.scope().as_str(), id.key().as_str())).unzip();

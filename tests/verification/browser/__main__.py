@@ -245,8 +245,9 @@ def settle_the_outage(it: Browser, export: Path) -> None:
     it.resize(*LAPTOP)
     ends = "return [...document.querySelectorAll('article')].map(it => it.getBoundingClientRect().bottom)"
     assert len(it.script(ends)) == 3 and max(it.script(ends)) < LAPTOP[1], it.script(ends)
-    for cause in "504 Gateway Timeout", "502 Bad Gateway", "<b>connection reset":
-        unfold(it, cause)
+    # Only the start of their causes tells the cards of one route apart.
+    it.see("504 Gateway Timeout", "502 Bad Gateway", "<b>connection reset")
+    it.press('//article[contains(., "504 Gateway")]//summary')
     it.see(picture="cards-open")
 
     open_card(it, "504 Gateway")

@@ -10,7 +10,7 @@ def search(it: Browser, text: str) -> None:
 
 def search_lines_of_a_log(it: Browser) -> None:
     search(it, "charge failed order=7302 amount=4999")
-    it.see("0 found", "not tried on the references", picture="line-unknown")
+    it.see("1 found", "has one word of the text", "not tried on the references", picture="line-word")
     search(it, '"POST /orders/ORD-2001/refund HTTP/1.1" 503')
     it.see("1 found", "the text has its whole reference", picture="line-found")
     it.click("ORD-2001")

@@ -86,7 +86,7 @@ def act_in_haste(it: Browser, idem: str, export: Path) -> None:
     upload(it, export)
     delete(it, idem)
     it.click("Log")
-    it.see("stopped it", "cancelled the job renewal", "5 dead letters of order.paid", picture="haste-log")
+    it.see("stopped it", "cancelled the job renewal", "discarded the event order.paid", picture="haste-log")
     it.click("bob")
     it.see("Reset", "obsolete")
     assert "sent by hand" not in it.text()

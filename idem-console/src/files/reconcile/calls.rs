@@ -20,7 +20,10 @@ use crate::{
 /// The column of [our own list](export) with the version that a person has seen.
 pub(super) const VERSION: &str = "idem version";
 
-/// Stands in that column while a call may be under way. A look at the provider proves nothing then.
+/// The column of that list which a person fills in.
+pub(super) const STATUS: &str = "status (happened or not done)";
+
+/// Stands in the column of the version while a call may be under way. A look at the provider proves nothing then.
 pub(super) const TOO_EARLY: &str = "too early to look up: download the list again later";
 
 /// An open effect of an operation.
@@ -169,7 +172,7 @@ pub(crate) fn export(cases: &[Case]) -> Result<Vec<u8>, csv::Error> {
         "effect",
         "began",
         VERSION,
-        "status (happened or not done)",
+        STATUS,
         "result",
     ])?;
     // A spreadsheet would run text that looks like a formula, also after a semicolon if it splits there.

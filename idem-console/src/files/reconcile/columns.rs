@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::{
     Reading,
-    calls::{Calls, VERSION},
+    calls::{Calls, STATUS, VERSION},
 };
 use crate::{
     Refused,
@@ -73,7 +73,7 @@ impl<'a> Columns<'a> {
         let status = match reading.status.as_deref() {
             Some("") => None,
             Some(name) => Some(given(name)?),
-            None => first_of(&STATUSES[..1]).or_else(|| {
+            None => first_of(&[STATUS, "status"]).or_else(|| {
                 only(places.clone().filter(|at| header.cell(*at).to_lowercase().contains("status")))
                     .or(first_of(&STATUSES))
             }),

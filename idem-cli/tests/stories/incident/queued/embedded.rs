@@ -34,8 +34,10 @@ async fn application(url: &str) -> Router {
     let console =
         Console::new(desk.longest_call(Duration::ZERO), person).mounted_at(format!("{PREFIX}/admin/idem"));
     let check_login = async |mut request: Request, next: Next| {
-        let cookie =
-            request.headers().get(header::COOKIE).and_then(|it| it.to_str().ok()?.strip_prefix("admin="));
+        let cookie = request
+            .headers()
+            .get(header::COOKIE)
+            .and_then(|it| it.to_str().ok()?.split("; ").find_map(|it| it.strip_prefix("admin=")));
         let Some(name) = cookie.map(ToOwned::to_owned) else {
             return (StatusCode::UNAUTHORIZED, "Log in").into_response();
         };

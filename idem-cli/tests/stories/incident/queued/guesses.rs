@@ -50,6 +50,9 @@ async fn a_line_of_a_log_finds_each_waiting_operation_that_it_names(it: Incident
         }
         assert_eq!(names, expected, "{text}");
     }
+    it.pay(21, json!("ch_21")).await.expect("paid");
+    it.tells(&["find", &format!("failed idempotency_key={}", it.key(21))], 0, &[&Incident::id(21).name()])
+        .await;
     it.tells(&["find", "order=o1"], 0, &["the text has its whole reference"]).await;
     let absent =
         it.tells(&["find", "refund failed for ORD-9"], 4, &["4 words of the text were not tried"]).await;
@@ -60,7 +63,10 @@ async fn a_line_of_a_log_opens_no_other_customers_operation(it: Incident) {
     it.send(1, "order 7301, 4999 EUR", None).await;
     it.send(2, "2999", None).await;
     let anna = Operator::at(&it, "anna", "0s").await;
-    has(&anna.sends("/find", &form("charge failed order=7302 amount=4999")).await, &["0 found", "not tried"]);
+    has(
+        &anna.sends("/find", &form("charge failed order=7302 amount=4999")).await,
+        &["1 found", "has one word of the text", "not tried"],
+    );
     let listed = anna.sends("/find", &form("order=1043 amount=2999")).await;
     has(&listed, &["1 found", "the text has its whole reference"]);
     has(&anna.sends("/find", "text=4999").await, &["1 found", "only a part of its reference"]);
@@ -103,7 +109,7 @@ async fn only_the_ticked_errors_of_a_group_are_discarded_and_each_is_logged(it: 
     let anna = Operator::at(&it, "anna", "0s").await;
     let asked = anna.submits("", &anna.sees("/letters").await, "Discard", "action=discard").await;
     has(&asked, &lines);
-    has(&asked, &["3 messages with these other errors"]);
+    has(&asked, &["Discard up to 26 messages?", "3 messages with these other errors"]);
     let boxes: Vec<_> = asked.split(r#"type="checkbox" name="ids" value=""#).skip(1).collect();
     let is_ticked: Vec<_> =
         boxes.iter().map(|it| it.split('>').next().expect("a tag").ends_with("checked")).collect();
@@ -142,6 +148,10 @@ async fn a_confirmation_says_that_the_log_cannot_take_its_action() {
     let (anna, warning) = (Operator::at(&it, "anna", "0s").await, ["The log cannot take this action"]);
     has(&anna.submits("", &anna.sees("/letters").await, "Discard", "action=discard").await, &warning);
     it.tells(&["outbox", "discard", "--yes"], 0, &warning).await;
+    let shop = Shop::of(&it).await;
+    shop.queue("payout", "po_1", "call").await;
+    shop.pass(&["payout"], 20).await;
+    it.tells(&["stop", "po_1", "--why=fraud", "--dry-run"], 0, &warning).await;
 }
 
 async fn a_decision_that_was_overtaken_is_named_and_typed_findings_come_back(it: Incident) {

@@ -69,7 +69,7 @@ async fn a_hasty_operator_is_told_the_truth_by_clicks(it: Incident) {
     let mut browser = Command::new("python3");
     browser.args(["-Bu", "../tests/verification/browser", env!("CARGO_BIN_EXE_idem"), "--haste"]).arg(export);
     assert!(browser.env("DATABASE_URL", &it.url).status().await.expect("it runs").success());
-    assert_eq!(it.json(&["log"]).await.as_array().expect("a list").len(), 7);
+    assert_eq!(it.json(&["log"]).await.as_array().expect("a list").len(), 15);
 }
 
 #[tokio::test]
