@@ -418,7 +418,7 @@ async fn a_message_refuses_what_a_run_refuses<S: TestStore>() {
     for (job, key, input, refused) in [
         (job("a"), String::new(), (String::new(), 1.0), Some("key")),
         (job("a"), "k".repeat(1025), (String::new(), 1.0), Some("key")),
-        (job("a"), "k".into(), ("i".repeat(1 << 18), 1.0), Some("input")),
+        (job("a"), "k".into(), ("i".repeat(1_000_000), 1.0), Some("input")),
         (job("a"), "k".into(), (String::new(), f64::NAN), Some("input")),
         (job(&"n".repeat(247)), "k".into(), (String::new(), 1.0), Some("name")),
         (job(&longest), "ü".repeat(512), ("\"".repeat(130_000), 0.1), None),
