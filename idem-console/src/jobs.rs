@@ -1,5 +1,6 @@
 //! The queued jobs: their counts and their list.
 
+mod action;
 mod actions;
 pub(crate) mod dead_letters;
 mod due;
@@ -22,7 +23,8 @@ use idem_core::{
 };
 use serde::Serialize;
 
-pub use actions::{JobAction, JobPlan};
+pub use action::JobAction;
+pub use actions::JobPlan;
 pub use due::DueBefore;
 pub(crate) use find::Uncovered;
 pub use line::JobLine;

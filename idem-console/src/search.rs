@@ -3,6 +3,7 @@
 pub(crate) mod account;
 mod content;
 pub(crate) mod gap;
+mod log_subject;
 pub(crate) mod matches;
 mod mentions;
 pub(crate) mod terms;

@@ -11,7 +11,7 @@ use idem_core::{
     outbox::MessageId,
 };
 
-use super::{JobCounts, JobLine, JobQuery, JobState, preview::of_jobs, scan::MOST};
+use super::{JobAction, JobCounts, JobLine, JobQuery, JobState, preview::of_jobs, scan::MOST};
 use crate::{
     Desk, Refused,
     desk::search_result::Found,
@@ -22,28 +22,6 @@ use crate::{
 
 /// How long a cancelled key is kept after the job's time: the default retention of a job.
 const CANCELLED_FOR: Duration = Duration::from_hours(30 * 24);
-
-/// What an operator does with a queued job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JobAction {
-    /// Makes a failing or dead job due, with its tries counted anew.
-    Retry,
-    /// Cancels the job's key, and then deletes its message.
-    Cancel,
-    /// Deletes the message of a job that is dead or cannot be read.
-    Discard,
-}
-
-impl JobAction {
-    /// Its name in the log and in addresses.
-    pub(crate) const fn participle(self) -> &'static str {
-        match self {
-            Self::Retry => "retried",
-            Self::Cancel => "cancelled",
-            Self::Discard => "discarded",
-        }
-    }
-}
 
 /// An action that has passed its checks, and is not written yet.
 #[expect(missing_debug_implementations, reason = "as for its lines")]

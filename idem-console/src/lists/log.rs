@@ -12,9 +12,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::operations::{Line, cursor, cursor_text};
-use crate::{
-    Desk, Refused, refused::refused, search::matches::Matches, text::stored_error::is_operation_name, utc,
-};
+use crate::{Desk, Refused, utc};
 
 /// The filters of the log. An empty text filters nothing.
 #[derive(Clone, Debug, Default)]
@@ -161,34 +159,6 @@ impl Desk {
             .then(|| format!("Only {COMPARED} entries were compared, so older ones may match too"));
         let warnings = warning.into_iter().chain(other_warning).chain(cut_short).collect();
         Ok(Log { lines: entries.iter().map(line).collect(), next, warnings })
-    }
-
-    /// Turns what the columns of the log show, or a key, into a subject that an address may have. The record may be
-    /// gone. Not a stable interface.
-    ///
-    /// # Errors
-    /// As for [`find_one`](Self::find_one).
-    #[doc(hidden)]
-    pub async fn subject_in_log(&self, text: &str) -> Result<String, Refused> {
-        let id = Uuid::try_parse(text.trim()).map(|id| id.to_string());
-        let name = text.trim().to_ascii_lowercase();
-        match self.find_one(text).await {
-            // The entries of a job without a record have only its name.
-            Err(Refused::NotFound(_)) if id.is_ok() || is_operation_name(&name) => Ok(id.unwrap_or(name)),
-            Err(Refused::NotFound(_)) => {
-                let found = Matches::of(self, text, false).await?;
-                let exact = found.cases.iter().filter(|case| found.is_exact(case, text));
-                match &exact.map(|case| case.record.operation.to_string()).collect::<Vec<_>>()[..] {
-                    [] => Err(Refused::NotFound(text.to_owned())),
-                    [only] => Ok(only.clone()),
-                    several => refused(format!(
-                        "several records match; name one by its operation: {}",
-                        several.join(", ")
-                    )),
-                }
-            }
-            found => Ok(found?.record.operation.to_string()),
-        }
     }
 
     /// The id of a message looks like that of an operation, so this asks whether the log knows such an operation.

@@ -13,7 +13,7 @@ use super::{
     gap::Gap,
     matches::{Matches, Reason},
     mentions::{Mentions, has_words},
-    terms::{readings, values, words},
+    terms::{provider_key, readings, values, words},
 };
 use crate::{
     Case, Desk, Refused,
@@ -123,11 +123,6 @@ impl Desk {
         }
         Ok(Vec::new())
     }
-}
-
-/// Reads 32 hex digits, or a UUID of the version that provider keys have.
-pub(super) fn provider_key(text: &str) -> Option<Uuid> {
-    Uuid::try_parse(text).ok().filter(|key| text.len() == 32 || key.get_version_num() == 8)
 }
 
 fn has_provider_key(record: &Record, keys: &[Uuid]) -> bool {

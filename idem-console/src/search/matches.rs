@@ -4,7 +4,10 @@ use std::collections::HashMap;
 
 use idem_core::store::OperationId;
 
-use super::{content::provider_key, gap::Gap, terms::readings};
+use super::{
+    gap::Gap,
+    terms::{provider_key, readings},
+};
 use crate::{Case, lists::operations::references, text::sanitize::visible};
 
 /// What has matched, the surest first.

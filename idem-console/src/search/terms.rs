@@ -72,6 +72,11 @@ pub(crate) fn values(line: &str) -> Vec<String> {
     words.filter(is_id).take(MOST).map(ToOwned::to_owned).collect()
 }
 
+/// Reads 32 hex digits, or a UUID of the version that provider keys have.
+pub(super) fn provider_key(text: &str) -> Option<Uuid> {
+    Uuid::try_parse(text).ok().filter(|key| text.len() == 32 || key.get_version_num() == 8)
+}
+
 fn is_between(it: char) -> bool {
     it.is_whitespace() || QUOTES.contains(it) || "=,;()[]{}".contains(it)
 }
