@@ -3,9 +3,10 @@
 //! A shared transaction handles only the common case. If anything goes wrong before its commit, each member
 //! goes alone.
 
+mod queue;
+
 use std::{
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -22,69 +23,58 @@ use crate::{
     connection::{Bound, Connections, Failure, Tx, bigint, column},
     sql::Statement,
 };
+use queue::{FULL, MAX_WAIT, Member, Queue};
 
-/// The usual number of shared transactions. One sends its statements while the other waits for its commit.
-const USUAL: usize = 2;
-/// A further transaction starts when it has so many round trips to make, or when a member has waited for
-/// [`MAX_WAIT`].
-const FULL: usize = 32;
-const MAX_WAIT: Duration = Duration::from_millis(5);
 /// The time for the statements of all members. It is short, because they all wait for a slow one.
 const LONGEST: Duration = Duration::from_secs(1);
 
 /// The outcome of the commit, or `None` if nothing was done and the write set has to go alone.
 type Outcome = Option<Result<(), Failure>>;
 
+struct Call {
+    writes: Arc<Writes>,
+    reply: oneshot::Sender<Outcome>,
+}
+
+/// What one transaction writes.
+struct Batch {
+    writes: Vec<Arc<Writes>>,
+    completions: Vec<CompletionRow>,
+    /// The members that arrived while the transaction began.
+    latecomers: Vec<Member<Call>>,
+}
+
 /// What the write sets of one store share.
 pub(crate) struct WriteSets {
     connections: Connections,
     pub(crate) sharable: SharableCache,
-    queue: Mutex<Queue>,
-}
-
-#[derive(Default)]
-struct Queue {
-    waiting: Vec<(Arc<Writes>, oneshot::Sender<Outcome>)>,
-    running: usize,
-    /// The number of the transaction that the waiting write sets will share.
-    number: u64,
+    queue: Mutex<Queue<Call>>,
 }
 
 impl WriteSets {
     pub(crate) fn new(connections: &Connections) -> Self {
-        Self { connections: connections.clone(), sharable: SharableCache::default(), queue: Mutex::default() }
+        let queue = Mutex::new(Queue::new());
+        Self { connections: connections.clone(), sharable: SharableCache::default(), queue }
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, Queue<Call>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) async fn commit(self: &Arc<Self>, writes: &Arc<Writes>) -> Outcome {
-        let trips = |writes: &Writes| (writes.statements.len() + writes.messages.len().min(1)).max(1);
         let count = |ran: &'static str| counter!("idem_write_sets_total", "ran" => ran).increment(1);
-        // On Citus the members would be on different shards.
-        let mut is_sharable = trips(writes) < FULL && !self.connections.citus().is_distributed();
-        for statement in &writes.statements {
-            is_sharable = is_sharable && self.sharable.allow(&self.connections, statement.sql.as_str()).await;
-        }
-        if !is_sharable || self.connections.roles().is_set_by_pool() {
+        if !self.may_share(writes).await {
             count("alone");
             return None;
         }
         let (reply, mut receiver) = oneshot::channel();
-        let number = {
-            let mut queue = self.queue();
-            queue.waiting.push((Arc::clone(writes), reply));
-            queue.number
-        };
-        self.start_if(&|queue| {
-            queue.running < USUAL
-                || queue.waiting.iter().map(|(writes, _)| trips(writes)).sum::<usize>() >= FULL
-        });
+        let value = Call { writes: Arc::clone(writes), reply };
+        let number = self.queue().push(Member { trips: writes.trips().max(1), value });
+        self.start(Queue::start);
         let outcome = if let Ok(outcome) = timeout(MAX_WAIT, &mut receiver).await {
             outcome
         } else {
-            self.start_if(&|queue| queue.number == number);
+            self.start(|queue| queue.start_for(number));
             receiver.await
         };
         // The task has ended with its runtime, perhaps during the commit.
@@ -93,43 +83,54 @@ impl WriteSets {
         outcome
     }
 
-    fn start_if(self: &Arc<Self>, is_due: &dyn Fn(&Queue) -> bool) {
-        let mut queue = self.queue();
-        if queue.waiting.is_empty() || !is_due(&queue) {
-            return;
+    async fn may_share(&self, writes: &Writes) -> bool {
+        // On Citus the members would be on different shards.
+        let mut is_sharable = writes.trips() < FULL && !self.connections.citus().is_distributed();
+        for statement in &writes.statements {
+            is_sharable = is_sharable && self.sharable.allow(&self.connections, statement.sql.as_str()).await;
         }
-        queue.running += 1;
-        queue.number += 1;
-        let (members, replies): (Vec<_>, Vec<_>) = mem::take(&mut queue.waiting).into_iter().unzip();
-        drop(queue);
+        is_sharable && !self.connections.roles().is_set_by_pool()
+    }
+
+    /// Starts a transaction in a task, if the queue gives it members.
+    fn start(self: &Arc<Self>, take: impl FnOnce(&mut Queue<Call>) -> Option<Vec<Member<Call>>>) {
+        let Some(members) = take(&mut self.queue()) else { return };
         let shared = Arc::clone(self);
         self.connections.runtime().spawn(async move {
-            let outcome = shared.deliver(&members).await;
-            shared.queue().running -= 1;
-            shared.start_if(&|queue| queue.running < USUAL);
-            for reply in replies {
-                drop(reply.send(outcome.clone()));
+            // The batch is closed as late as possible: when its first statement is sent.
+            let batch = OnceLock::new();
+            let outcome = shared.deliver(|| batch.get_or_init(|| shared.close(&members))).await;
+            let batch = batch.into_inner();
+            shared.queue().ended(batch.is_some());
+            shared.start(Queue::start);
+            for member in members.into_iter().chain(batch.into_iter().flat_map(|it| it.latecomers)) {
+                drop(member.value.reply.send(outcome.clone()));
             }
         });
     }
 
-    async fn deliver(&self, members: &[Arc<Writes>]) -> Outcome {
-        let completions = column(members, |it| CompletionRow::new(&it.claim, &it.response, it.retention));
-        let bind = |query| with_deferred(CompletionRow::bind(&completions, query), members);
+    fn close(self: &Arc<Self>, members: &[Member<Call>]) -> Batch {
+        let latecomers = self.queue().begun(members);
+        self.start(Queue::start);
+        let writes: Vec<_> =
+            members.iter().chain(&latecomers).map(|it| Arc::clone(&it.value.writes)).collect();
+        let completions = column(&writes, |it| CompletionRow::new(&it.claim, &it.response, it.retention));
+        Batch { writes, completions, latecomers }
+    }
+
+    async fn deliver<'b>(&self, batch: impl Fn() -> &'b Batch + Send + Sync) -> Outcome {
+        let bind = |query| with_deferred(CompletionRow::bind(&batch().completions, query), &batch().writes);
         let (mut tx, row) = match Tx::begin(&self.connections, Statement::GroupOfWriteSets, false, bind).await
         {
             Ok(begun) => begun,
             Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
         };
-        let send = async {
-            // If fewer records were completed, a member has lost its key.
-            row.try_get("ended").ok().filter(|ended: &i64| usize::try_from(*ended) == Ok(members.len()))?;
-            for writes in members {
-                writes.send(&self.connections, &mut tx).await.ok()?;
-            }
-            Some(())
-        };
-        if timeout(LONGEST, send).await != Ok(Some(())) {
+        let members = &batch().writes;
+        // If fewer records were completed, a member has lost its key.
+        let are_held =
+            row.try_get("ended").is_ok_and(|ended: i64| usize::try_from(ended) == Ok(members.len()));
+        if !are_held || timeout(LONGEST, self.send(members, &mut tx)).await != Ok(Some(())) {
+            self.queue().back_off();
             // The members' records stay locked until the rollback is over.
             tx.roll_back().await;
             return None;
@@ -139,6 +140,20 @@ impl WriteSets {
             | Err(Failure::Other(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _))) => Some(committed),
             Err(_) => None,
         }
+    }
+
+    /// Sends the statements of all members, and tells the queue how long a round trip takes.
+    async fn send(&self, members: &[Arc<Writes>], tx: &mut Tx) -> Option<()> {
+        let mut round_trips = Vec::with_capacity(members.len());
+        for writes in members {
+            let sent = Instant::now();
+            writes.send(&self.connections, tx).await.ok()?;
+            round_trips.extend(sent.elapsed().checked_div(writes.trips().try_into().ok()?));
+        }
+        if let Some(quickest) = round_trips.into_iter().min() {
+            self.queue().learn(quickest);
+        }
+        Some(())
     }
 }
 

@@ -46,6 +46,11 @@ pub(crate) enum WriteError {
 }
 
 impl Writes {
+    /// The round trips of [`send`](Self::send). All messages go in one statement.
+    pub(crate) fn trips(&self) -> usize {
+        self.statements.len() + self.messages.len().min(1)
+    }
+
     /// Sends the statements and the messages.
     pub(crate) async fn send(
         &self,
