@@ -3,55 +3,47 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use tokio::{task::JoinHandle, time::timeout};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, timeout},
+};
 use tracing::Instrument as _;
 
 use super::{
     Answer, IN_PROGRESS, RunError,
     duplicates::{Group, Member},
-    execute::{RunTask, Work},
-    relay_limits::CrashLock,
+    execute::{Work, execute},
     unconfirmed_claim::{not_started, withdraw},
 };
 #[cfg(feature = "__probe")]
 use crate::run::probe;
 use crate::{
-    Error, KeyStore, Policy,
+    Error, KeyStore,
     admission::{Admission, Permit},
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::Journal,
     run::{
-        Claimed, Run,
+        Run,
         cancel_safety::shield,
-        claimed_start_record::ClaimedStartRecord,
-        kind::{ListedOperation, StartedBy},
+        claimed::Claimed,
+        options::{ListedOperation, Options, StartedBy},
         store_wait::Stall,
         unsynced_claim::SyncedHandlers,
         write_retry::{catch_panic, claim_until_known},
     },
-    store::{ClaimOutcome, ClaimRequest},
+    store::{Claim, ClaimOutcome, ClaimRequest},
 };
 
 /// Work that does not have its key yet.
 pub(super) struct Unclaimed<E> {
     pub(super) store: Arc<dyn KeyStore>,
     pub(super) admission: Admission,
+    pub(super) synced_handlers: Arc<SyncedHandlers>,
     /// A permit that the caller has taken already.
     pub(super) permit: Option<Permit>,
-    pub(super) policy: Policy,
     pub(super) request: ClaimRequest,
-    pub(super) route: Option<String>,
-    pub(super) synced_handlers: Arc<SyncedHandlers>,
-    /// The only operation that may run, for a worker that finishes it without its client.
-    pub(super) listed: Option<ListedOperation>,
-    /// The lock under which jobs that have crashed run one at a time. `None` unless the caller is a relay.
-    pub(super) crash_lock: Option<Arc<CrashLock>>,
-    /// The random id of the engine.
-    pub(super) engine_id: u32,
-    /// Whether the request was sent before, so that a record must exist.
-    pub(super) resent: bool,
-    pub(super) is_restored: bool,
+    pub(super) options: Options,
     pub(super) work: Work<E>,
 }
 
@@ -74,11 +66,16 @@ pub(super) struct RunHandle<E> {
 impl<E: Send + 'static> RunHandle<E> {
     /// The run gets a task of its own, so that it goes on if its caller is dropped.
     #[expect(clippy::disallowed_methods, reason = "the engine bounds and drains the tasks of its runs")]
-    fn spawn(task: RunTask<E>, duplicates: Option<Arc<Group>>) -> Self {
-        let watched = Arc::clone(&task.run);
+    fn spawn(
+        run: Arc<Run>,
+        found: Result<Journal, Error>,
+        admission: Admission,
+        work: Work<E>,
+        duplicates: Option<Arc<Group>>,
+    ) -> Self {
+        let watched = Arc::clone(&run);
         let running = async move {
-            let run = Arc::clone(&task.run);
-            let answer = task.run().await;
+            let answer = execute(&run, found, &admission, work).await;
             // The work may have moved the operation into another task, which keeps the run alive.
             run.release_permit();
             if let Some(duplicates) = duplicates {
@@ -136,59 +133,50 @@ impl<E: Send + 'static> Unclaimed<E> {
     async fn look(self) -> (Self, Result<Option<ClaimOutcome>, Error>) {
         let look = catch_panic("look", self.store.look(&self.request));
         let look = look.map(|seen| seen?.map(|outcome| outcome.reject_sealed("look")).transpose());
-        let seen = timeout(self.policy.settle_within, look).await;
+        let seen = timeout(self.options.policy.settle_within, look).await;
         (self, seen.map_or_else(|_| Err(full()), |seen| Ok(seen?)))
     }
 
-    /// Claims the key and starts the work in a task of its own.
+    /// Sends the claim to the store, and starts the work if the key is free.
     async fn claim(self, permit: Permit, group: Option<Arc<Group>>) -> Result<ClaimResult<E>, Error> {
-        let claimed = claim_until_known(&*self.store, &self.request, self.policy.settle_within, false).await;
+        let within = self.options.policy.settle_within;
+        let claimed = claim_until_known(&*self.store, &self.request, within, false).await;
         event::claimed(&self.request.id, claimed.as_ref().map(|(outcome, _)| outcome));
-        let (claim, sent) = match claimed {
-            Ok((ClaimOutcome::Claimed(claim), sent)) => (claim, sent),
-            Ok((outcome, _)) => return Ok(self.not_free(outcome)),
+        match claimed {
+            Ok((ClaimOutcome::Claimed(claim), sent)) => {
+                Ok(ClaimResult::Running(self.start(claim, sent, permit, group)))
+            }
+            Ok((outcome, _)) => Ok(self.not_free(outcome)),
             // The claim may have been taken, but nothing ran.
             Err(error) if error.kind() == StoreErrorKind::Unknown => {
                 let message = "the claim is not confirmed, and nothing ran; retry with the same key";
                 let error = not_started(&self.request, message).with_source(error).reported();
-                withdraw(self.store, self.request, self.policy, permit);
-                return Err(error);
+                withdraw(self.store, self.request, self.options, permit);
+                Err(error)
             }
-            Err(error) => return Err(Error::from(error).reported()),
-        };
-        let Self {
-            store,
-            admission,
-            policy,
-            mut request,
-            route,
-            synced_handlers,
-            engine_id,
-            listed,
-            crash_lock,
-            resent,
-            is_restored,
-            work,
-            ..
-        } = self;
-        let (start_record, blank) = ClaimedStartRecord::of(&claim, request.start_record.take()).unzip();
-        let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
-        let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
-        journal.resume(route);
-        if let Some(crashed_runs) = listed.as_ref().and_then(|listed| listed.crashed_runs) {
-            journal.tries.crashed_runs = journal.tries.crashed_runs.min(crashed_runs);
+            Err(error) => Err(Error::from(error).reported()),
         }
-        let started_by = match listed {
-            Some(listed) => StartedBy::Worker(listed),
-            None if crash_lock.is_some() => StartedBy::Relay,
-            None => StartedBy::Client,
-        };
+    }
+
+    /// Resumes the journal of the claim, and starts the run in a task of its own.
+    fn start(
+        mut self,
+        claim: Claim,
+        sent: Instant,
+        permit: Permit,
+        group: Option<Arc<Group>>,
+    ) -> RunHandle<E> {
+        let (mut claimed, found) = Claimed::read(claim, sent, permit, self.request.start_record.take());
+        claimed.journal.resume(self.options.route.take());
+        if let StartedBy::Worker(ListedOperation { crashed_runs: Some(seen), .. }) = self.options.started_by {
+            claimed.journal.tries.crashed_runs = claimed.journal.tries.crashed_runs.min(seen);
+        }
         // The origin does not tell, since a claim whose reply was lost may have begun the operation too.
-        let unsynced_claim = (!request.needs_sync && claim.fence().token == 1).then_some(synced_handlers);
-        let claimed = Claimed { store, policy, request, claim, sent, permit, started_by, unsynced_claim };
-        let run = Run::new(claimed, journal, start_record, engine_id);
-        let task = RunTask { run, admission, read, resent, is_restored, crash_lock, work };
-        Ok(ClaimResult::Running(RunHandle::spawn(task, group)))
+        if !self.request.needs_sync && claimed.claim.fence().token == 1 {
+            claimed.unsynced_claim = Some(self.synced_handlers);
+        }
+        let run = Run::new(self.store, self.request, self.options, claimed);
+        RunHandle::spawn(run, found, self.admission, self.work, group)
     }
 
     fn not_free(self, outcome: ClaimOutcome) -> ClaimResult<E> {
@@ -198,7 +186,9 @@ impl<E: Send + 'static> Unclaimed<E> {
             ClaimOutcome::Mismatch => Answer::Mismatch,
             // An owner renews its lease after a third of it. So this owner is alive, and may finish at any
             // moment.
-            ClaimOutcome::InProgress { retry_after } if retry_after >= self.policy.lease_span() / 2 => {
+            ClaimOutcome::InProgress { retry_after }
+                if retry_after >= self.options.policy.lease_span() / 2 =>
+            {
                 IN_PROGRESS
             }
             ClaimOutcome::InProgress { retry_after } => Answer::InProgress { retry_after },

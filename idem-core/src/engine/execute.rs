@@ -9,10 +9,7 @@ use std::{
 use futures_util::{FutureExt as _, future::BoxFuture};
 
 use super::{
-    Answer, IN_PROGRESS, RunError,
-    failure::write_note,
-    finish::finish,
-    relay_limits::{self, CrashLock},
+    Answer, IN_PROGRESS, RunError, failure::write_note, finish::finish, relay_limits::admit_job_run,
     unconfirmed_claim::not_started,
 };
 #[cfg(feature = "__probe")]
@@ -27,9 +24,10 @@ use crate::{
         Run,
         cancel_safety::shield,
         ending::{Reported, Returned},
+        options::StartedBy,
     },
     verdict::{
-        Caller, EndNote, Facts, counts_crash_in_advance, crashed_runs_after, end_without_work, may_start,
+        EndNote, Facts, counts_crash_in_advance, crashed_runs_after, end_without_work, may_start,
         worker_limit,
     },
 };
@@ -37,83 +35,68 @@ use crate::{
 /// Boxed, because the engine would otherwise be compiled again for every handler.
 pub(super) type Work<E> = Box<dyn FnOnce(Operation) -> BoxFuture<'static, Result<Reported, E>> + Send>;
 
-/// Work that has its key, and has not started.
-pub(super) struct RunTask<E> {
-    pub(super) run: Arc<Run>,
-    pub(super) admission: Admission,
-    /// The journal as the claim has found it.
-    pub(super) read: Result<Journal, Error>,
-    /// Whether the request was sent before, so that a record must exist.
-    pub(super) resent: bool,
-    pub(super) is_restored: bool,
-    /// The lock under which jobs that have crashed run one at a time. `None` unless the caller is a relay.
-    pub(super) crash_lock: Option<Arc<CrashLock>>,
-    pub(super) work: Work<E>,
+/// Runs work that has its key, and returns what the caller gets. `found` is the journal as the claim has found it.
+pub(super) async fn execute<E: 'static>(
+    run: &Arc<Run>,
+    found: Result<Journal, Error>,
+    admission: &Admission,
+    work: Work<E>,
+) -> Result<Answer, RunError<E>> {
+    run.renew_late_claim().await;
+    run.allow_for_lost_writes();
+    let facts = facts_at_start(run, found.as_ref().ok());
+    match may_run(run, found, &facts).await {
+        Err(error) => abort(run, facts, Err(error)).await,
+        Ok(false) => abort(run, facts, Ok(IN_PROGRESS)).await,
+        Ok(true) if facts.is_record_missing => {
+            // The first attempt may have done anything, so the whole operation is in doubt.
+            event::record_missing(run.claim.id());
+            abort(run, facts, run.at_most_once().await.map(|()| IN_PROGRESS)).await
+        }
+        #[cfg(feature = "__probe")]
+        Ok(true) => match probe::watch(run, run_work(run, admission, work)).await {
+            Some(returned) => finish(run, returned).await,
+            None => Ok(IN_PROGRESS),
+        },
+        #[cfg(not(feature = "__probe"))]
+        Ok(true) => finish(run, run_work(run, admission, work).await).await,
+    }
 }
 
-impl<E: 'static> RunTask<E> {
-    /// Returns what the caller gets, once the run has ended.
-    pub(super) async fn run(self) -> Result<Answer, RunError<E>> {
-        let Self { run, admission, read, resent, is_restored, crash_lock, work } = self;
-        run.renew_late_claim().await;
-        if is_restored {
-            run.assume_repeats();
-        }
-        if (resent || is_restored) && run.claim.fence().token > 1 {
-            run.assume_lost_writes();
-        }
-        let facts = facts_at_start(&run, read.as_ref().ok(), resent);
-        let was_left_to_person = read.as_ref().is_ok_and(|journal| journal.tries.is_left_to_person);
-        let may_run = match refusal(&run, read, &facts) {
-            Some(error) => Err(error),
-            None if facts.caller == Caller::Worker => Box::pin(count_crash_in_advance(&run)).await,
-            None => match crash_lock {
-                Some(crash_lock) => {
-                    Box::pin(relay_limits::admit_job_run(&run, crash_lock, was_left_to_person)).await
-                }
-                None => Ok(true),
-            },
-        };
-        match may_run {
-            Err(error) => abort(&run, facts, Err(error)).await,
-            Ok(false) => abort(&run, facts, Ok(IN_PROGRESS)).await,
-            Ok(true) if facts.is_record_missing => {
-                // The first attempt may have done anything, so the whole operation is in doubt.
-                event::record_missing(run.claim.id());
-                abort(&run, facts, run.at_most_once().await.map(|()| IN_PROGRESS)).await
-            }
-            #[cfg(feature = "__probe")]
-            Ok(true) => match probe::watch(&run, run_work(&run, &admission, work)).await {
-                Some(returned) => finish(&run, returned).await,
-                None => Ok(IN_PROGRESS),
-            },
-            #[cfg(not(feature = "__probe"))]
-            Ok(true) => finish(&run, run_work(&run, &admission, work).await).await,
-        }
+/// Returns `false` if a limit of the worker or the relay leaves the operation to a person.
+async fn may_run(run: &Run, found: Result<Journal, Error>, facts: &Facts) -> Result<bool, Error> {
+    let was_left_to_person = found.as_ref().is_ok_and(|journal| journal.tries.is_left_to_person);
+    if let Some(error) = refusal(run, found, facts) {
+        return Err(error);
+    }
+    match &run.options.started_by {
+        StartedBy::Client => Ok(true),
+        StartedBy::Relay(crash_lock) => Box::pin(admit_job_run(run, crash_lock, was_left_to_person)).await,
+        StartedBy::Worker(_) => Box::pin(count_crash_in_advance(run)).await,
     }
 }
 
 /// Returns the facts before the work starts. `journal` is `None` if it cannot be read.
-fn facts_at_start(run: &Run, journal: Option<&Journal>, resent: bool) -> Facts {
+fn facts_at_start(run: &Run, journal: Option<&Journal>) -> Facts {
     Facts {
         reached: journal.map_or_else(|| encrypted::reached(run.claim.point()), Journal::reached),
         was_reported_not_done: journal.is_some_and(|it| it.is_reported_not_done),
         // The first owner has begun the operation, so no record existed before.
-        is_record_missing: resent && run.claim.fence().token == 1,
+        is_record_missing: run.options.is_resent && run.claim.fence().token == 1,
         is_unreadable: journal.is_none(),
         ..run.facts_of_claim()
     }
 }
 
 /// Returns why the work must not start.
-fn refusal(run: &Run, read: Result<Journal, Error>, facts: &Facts) -> Option<Error> {
+fn refusal(run: &Run, found: Result<Journal, Error>, facts: &Facts) -> Option<Error> {
     if !may_start(facts) {
         return Some(Error::new(
             ErrorKind::Unavailable,
             "the operation has ended since it was listed; nothing ran",
         ));
     }
-    let error = match read {
+    let error = match found {
         Err(error) => error,
         Ok(journal) if journal.open() == Some(Open::Never) => {
             Error::new(ErrorKind::Corrupt, "the store gave a new owner an effect that must not be repeated")

@@ -6,12 +6,13 @@ use tokio::time::{Instant, sleep_until};
 use tracing::Instrument as _;
 
 use crate::{
-    Error, KeyStore, Policy,
+    Error, KeyStore,
     admission::Permit,
     error::{ErrorKind, StoreErrorKind},
-    journal::Journal,
     run::{
-        Claimed, Run, claimed_start_record::ClaimedStartRecord, kind::StartedBy,
+        Run,
+        claimed::Claimed,
+        options::{Options, StartedBy},
         write_retry::claim_until_known,
     },
     store::{ClaimOutcome, ClaimRequest},
@@ -28,10 +29,16 @@ pub(super) fn not_started(request: &ClaimRequest, message: &'static str) -> Erro
 /// Otherwise work that never started would be in doubt. A claim without a start record only holds its key for
 /// one lease.
 #[expect(clippy::disallowed_methods, reason = "the permit bounds and drains this task")]
-pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, policy: Policy, permit: Permit) {
+pub(super) fn withdraw(
+    store: Arc<dyn KeyStore>,
+    mut request: ClaimRequest,
+    options: Options,
+    permit: Permit,
+) {
     // The repeat carries no start record: if it begins the operation, no call will follow.
     let Some(requested) = request.start_record.take() else { return };
     let withdrawing = async move {
+        let policy = &options.policy;
         let last = Instant::now() + policy.max_execution;
         let (claim, sent) = loop {
             let next = Instant::now() + policy.settle_within;
@@ -43,21 +50,10 @@ pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, poli
                 Ok(_) | Err(_) => return,
             }
         };
-        let (start_record, blank) = ClaimedStartRecord::of(&claim, Some(requested)).unzip();
-        let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
-        let is_claim_late = read.is_ok();
-        let journal = read.unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
-        let claimed = Claimed {
-            store,
-            policy,
-            request,
-            claim,
-            sent,
-            permit,
-            started_by: StartedBy::Client,
-            unsynced_claim: None,
-        };
-        let run = Run::new(claimed, journal, start_record, 0);
+        let (claimed, found) = Claimed::read(claim, sent, permit, Some(requested));
+        let is_claim_late = found.is_ok();
+        // No work runs, so the rules for the runs of a worker or a relay do not apply.
+        let run = Run::new(store, request, Options { started_by: StartedBy::Client, ..options }, claimed);
         let mut progress = run.lock().await;
         let end = end_without_work(&Facts { is_claim_late, ..run.facts(&progress) });
         let _ = run.end(&mut progress, end, None).await;

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::store::RecoveryPoint;
+use crate::values::checkpoint::RecoveryPoint;
 
 const BLOCKED: &str = "idem:blocked ";
 /// Follows [`BLOCKED`].

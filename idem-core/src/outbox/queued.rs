@@ -20,7 +20,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{ClaimedMessage, Message, Outgoing};
 use crate::{
-    Error, KeyId, KeyStatus, admission::Permit, engine::CrashLock, error::Invalid, store::MAX_SPAN,
+    Error, KeyId, KeyStatus, admission::Permit, error::Invalid, run::crash_lock::CrashLock, store::MAX_SPAN,
     values::error_text::EARLY,
 };
 

@@ -42,10 +42,10 @@ impl Run {
             return Err(Invalid::new("concurrency", "1 to 256").seen(concurrency).into());
         }
         // Such a list may have been cut, so it is refused even if the journal has all its names.
-        if names.len() > self.policy.max_effects {
+        if names.len() > self.policy().max_effects {
             return Err(self.limits().exceeded_by(names.len()).into());
         }
-        effect.check(&self.policy)?;
+        effect.check(self.policy())?;
         let labels: Vec<Label<'_>> = names.iter().map(EffectName::label).collect::<Result<_, _>>()?;
         let _call_permit = self.call_permit().await?;
         let (mut results, open): (Vec<Option<T>>, _) = self.begin_batch(&labels, effect).await?;
@@ -57,7 +57,7 @@ impl Run {
         let (mut calls, mut failure, mut panic, call) = (FuturesUnordered::new(), None::<Error>, None, &call);
         // A record has one window for all open effects, which begins anew when none is open.
         let shared_for = match effect.repeat {
-            Repeat::Until(window) => Some(window.saturating_sub(self.policy.margin()) / 10),
+            Repeat::Until(window) => Some(window.saturating_sub(self.policy().margin()) / 10),
             Repeat::Always | Repeat::Never | Repeat::Again | Repeat::Keep => None,
         };
         let mut joins_until = None;
@@ -115,7 +115,7 @@ impl Run {
         let (mut results, mut new, mut names) = (Vec::new(), Vec::new(), HashSet::new());
         let is_start_record_lost = |label: &&Label<'a>| {
             self.may_lack_start_record(effect)
-                && !progress.journal.has_reliable_entry(label.name, self.engine_id)
+                && !progress.journal.has_reliable_entry(label.name, self.options.engine_id)
         };
         // All doubtful effects are put in doubt together, since each round of doubt costs a decision and a
         // retry.

@@ -2,10 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{
-    Progress, Run,
-    kind::{RunKind, StartedBy},
-};
+use super::{Progress, Run, kind::RunKind, options::StartedBy};
 use crate::verdict::{Caller, Facts, Objection};
 
 impl Run {
@@ -13,17 +10,17 @@ impl Run {
     pub(crate) fn facts_of_claim(&self) -> Facts {
         let (fence, is_stored) = (self.claim.fence(), self.request.request.is_some());
         let client = if is_stored { Caller::ClientWithStoredRequest } else { Caller::Client };
-        let (caller, listed) = match &self.started_by {
-            StartedBy::Client | StartedBy::Relay => (client, None),
+        let (caller, listed) = match &self.options.started_by {
+            StartedBy::Client | StartedBy::Relay(_) => (client, None),
             StartedBy::Worker(listed) => (Caller::Worker, Some(listed)),
         };
         Facts {
             caller,
-            is_queued: matches!(self.started_by, StartedBy::Relay),
+            is_queued: matches!(self.options.started_by, StartedBy::Relay(_)),
             prior_record: self.claim.prior_record(),
             earlier_owners: fence.token.saturating_sub(1),
             may_be_listed: is_stored
-                && (fence.token > 1 || self.started.elapsed() >= self.policy.lease_span()),
+                && (fence.token > 1 || self.started.elapsed() >= self.policy().lease_span()),
             is_other_operation: listed.is_some_and(|listed| listed.operation != fence.operation),
             is_old: listed.is_some_and(|listed| listed.is_old),
             crashed_runs: self.crashed_runs,

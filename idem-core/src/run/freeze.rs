@@ -64,7 +64,7 @@ enum State {
 impl Guard<'_> {
     /// Is ready if the call may be polled now. After an error, the call has to be dropped.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        let span = self.run.policy.lease_span();
+        let span = self.run.policy().lease_span();
         loop {
             if let State::Held(renewal) = &mut self.state {
                 self.last_poll = ready!(renewal.as_mut().poll(context))?;
@@ -87,7 +87,7 @@ impl Guard<'_> {
                 return Poll::Ready(Ok(()));
             }
             event::call_held_back(&self.run.claim, stood_still);
-            let within = span.max(self.run.policy.settle_within);
+            let within = span.max(self.run.policy().settle_within);
             self.state = State::Held(Box::pin(shield(Arc::clone(self.run).renew_after_freeze(within))));
         }
     }
@@ -106,7 +106,7 @@ impl Run {
         let monotonic = Instant::now();
         let began =
             Moment { monotonic, wall: asked.wall + monotonic.saturating_duration_since(asked.monotonic) };
-        let tick = Box::pin(sleep_until(monotonic + self.policy.lease_span() / 6));
+        let tick = Box::pin(sleep_until(monotonic + self.policy().lease_span() / 6));
         let mut guard = Guard { run: self, last_poll: began, tick, state: State::NeverFrozen };
         poll_fn(|context| {
             ready!(guard.poll(context)).map_err(|cause| {
@@ -121,8 +121,8 @@ impl Run {
     /// Renews the lease of a call after a freeze, since the heartbeat may have given up.
     /// Returns only if the store refuses. A silent store does not stop the call, as for any slow call.
     async fn keep_renewing(self: Arc<Self>, renewed: Moment) -> Error {
-        let span = self.policy.lease_span();
-        let within = self.policy.settle_within.min(span / 3);
+        let span = self.policy().lease_span();
+        let within = self.policy().settle_within.min(span / 3);
         let mut next = renewed.monotonic + span / 3;
         loop {
             sleep_until(next).await;
@@ -137,7 +137,7 @@ impl Run {
     /// Renews the lease in the store, also if the heartbeat has given it up. Returns when the renewal was
     /// sent.
     async fn renew_after_freeze(self: Arc<Self>, within: Duration) -> Result<Moment, Error> {
-        let span = self.policy.lease_span();
+        let span = self.policy().lease_span();
         // The calls of a batch wait for this lock, so their time counts from here, and they share a renewal.
         let deadline = Instant::now() + within;
         let mut progress = self.lock_running().await?;

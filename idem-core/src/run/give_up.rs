@@ -2,10 +2,7 @@
 
 use serde_json::value::RawValue;
 
-use super::{
-    Progress, Run,
-    kind::{RunKind, StartedBy},
-};
+use super::{Progress, Run, kind::RunKind, options::StartedBy};
 use crate::{
     Effect, Error,
     error::Invalid,
@@ -27,7 +24,7 @@ impl Run {
         if !effect.needs_start_record() {
             return Err(Invalid::new("an effect with `give_up_after`", "keyed or at most once").into());
         }
-        let is_late = matches!(&self.started_by, StartedBy::Worker(listed) if listed.age >= *age);
+        let is_late = matches!(&self.options.started_by, StartedBy::Worker(listed) if listed.age >= *age);
         let is_request = self.kind() != RunKind::Job;
         // If this effect is open, it is such a call itself.
         let has_live_call = progress.requested.has_live_call(&progress.journal);

@@ -1,27 +1,9 @@
-//! Who has started a run, and which kind of work it runs.
+//! Which kind of work a run has.
 
-use std::{sync::PoisonError, time::Duration};
+use std::sync::PoisonError;
 
 use super::Run;
-use crate::{journal::Point, store::OperationId};
-
-/// Who has claimed the key.
-pub(crate) enum StartedBy {
-    Client,
-    /// A relay, which runs a queued job.
-    Relay,
-    Worker(ListedOperation),
-}
-
-/// The operation that a worker has listed and wants to finish.
-pub(crate) struct ListedOperation {
-    pub(crate) operation: OperationId,
-    pub(crate) is_old: bool,
-    /// The time since the first claim, by the store's clock.
-    pub(crate) age: Duration,
-    /// The count of crashed runs before the last run, if this worker has seen that run return.
-    pub(crate) crashed_runs: Option<u32>,
-}
+use crate::journal::Point;
 
 /// The kind of the work, as it has told the run so far.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -70,11 +70,11 @@ impl Run {
     /// would join the same queue, and a backlog would never shrink. The store refuses the renewal if another
     /// owner has come in between.
     pub(crate) async fn renew_late_claim(&self) {
-        let span = self.policy.lease_span();
+        let span = self.policy().lease_span();
         let waited = self.started.elapsed();
         if waited >= span / 2 {
             let _progress = self.lock().await;
-            let within = self.policy.settle_within;
+            let within = self.policy().settle_within;
             // The renewal and the first start record may each wait as long again.
             self.renew_for(span + waited.min(within) * 2, Instant::now() + within, true).await;
         }
@@ -82,8 +82,8 @@ impl Run {
 
     /// Renews the lease until it is lost. Never returns, because the work may continue without a lease.
     pub(crate) async fn heartbeat(self: &Arc<Self>) -> Infallible {
-        let span = self.policy.lease_span();
-        let last = Instant::now() + self.policy.max_execution;
+        let span = self.policy().lease_span();
+        let last = Instant::now() + self.policy().max_execution;
         let mut next = Instant::now() + span / 3;
         while let Some(ends) = self.lease.ends() {
             // The longer lease of a late claim needs no renewal yet.
@@ -110,7 +110,7 @@ impl Run {
                 // decides whether it can be renewed. The end of the run waits for this lock, so the renewal
                 // has a time limit.
                 let deadline = if now < ends { ends } else { now + span / 12 };
-                let deadline = deadline.min(now + self.policy.settle_within);
+                let deadline = deadline.min(now + self.policy().settle_within);
                 let run = Arc::clone(self);
                 // The lock is held until the store has replied. A renewal that arrives after the end of the
                 // run would keep the key busy.
@@ -134,23 +134,23 @@ impl Run {
     /// Waits until a call has to be dropped. The last renewal leaves two thirds of a lease, so the calls in flight
     /// may still end. There are two timers, so that a process that was frozen gets that time too.
     pub(super) async fn overdue(&self) {
-        sleep_until(self.started + self.policy.max_execution).await;
-        sleep_until(Instant::now() + self.policy.lease_span() / 2).await;
+        sleep_until(self.started + self.policy().max_execution).await;
+        sleep_until(Instant::now() + self.policy().lease_span() / 2).await;
     }
 
     /// Renews the lease. The caller holds the lock on the record. Returns whether the store confirmed it in
     /// time.
     pub(crate) async fn renew(&self, deadline: Instant) -> bool {
-        self.renew_for(self.policy.lease_span(), deadline, true).await
+        self.renew_for(self.policy().lease_span(), deadline, true).await
     }
 
     /// Renews the lease in place of the heartbeat, while the holder of the lock waits for the store. A
     /// failure does not mean that the lease is lost, since the write that the run waits for may have ended
     /// the operation.
     pub(super) async fn renew_while_waiting(&self) {
-        let span = self.policy.lease_span();
+        let span = self.policy().lease_span();
         if self.lease.ends_within(span * 2 / 3) {
-            self.renew_for(span, Instant::now() + self.policy.settle_within, false).await;
+            self.renew_for(span, Instant::now() + self.policy().settle_within, false).await;
         }
     }
 

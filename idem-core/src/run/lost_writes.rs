@@ -3,10 +3,21 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{Progress, Run};
+use super::{Progress, Run, options::Options};
 use crate::{Effect, Error, error::ErrorKind, event, journal::Label, store::Origin, verdict::Objection};
 
 impl Run {
+    /// Makes the assumptions that the options call for, before the work starts.
+    pub(crate) fn allow_for_lost_writes(&self) {
+        let Options { is_resent, is_restored, .. } = self.options;
+        if is_restored {
+            self.assume_repeats();
+        }
+        if (is_resent || is_restored) && self.claim.fence().token > 1 {
+            self.assume_lost_writes();
+        }
+    }
+
     /// Assumes that an earlier owner may have come further than the record shows.
     pub(crate) fn assume_lost_writes(&self) {
         self.assume_repeats();

@@ -29,7 +29,7 @@ impl Run {
             }
             (Repeat::Always, None) => return self.check_lease(),
             (Repeat::Until(window), None) => {
-                (Some(Open::Keyed), Repeat::Until(window.saturating_sub(self.policy.margin())))
+                (Some(Open::Keyed), Repeat::Until(window.saturating_sub(self.policy().margin())))
             }
             (Repeat::Never, None) => (Some(Open::Never), Repeat::Never),
             (Repeat::Until(_), Some(Open::Keyed)) => (None, Repeat::Again),
@@ -59,7 +59,7 @@ impl Run {
             }
             // A slow commit uses up the window of a keyed effect, so the store is asked again. Other effects
             // have no window.
-            if first == Some(Open::Never) || sent.elapsed() < self.policy.call_within {
+            if first == Some(Open::Never) || sent.elapsed() < self.policy().call_within {
                 return Ok(());
             }
             repeat = Repeat::Again;
@@ -94,7 +94,7 @@ impl Run {
             progress.journal.not_called(&name);
             progress.journal.set_refused(&name, !effect.needs_start_record());
             if effect == Effect::at_most_once() {
-                progress.journal.not_done_engine = run.engine_id;
+                progress.journal.not_done_engine = run.options.engine_id;
             }
             progress.repeatable_calls -= usize::from(!effect.needs_start_record());
             run.commit_pending(&mut progress).await

@@ -54,7 +54,7 @@ impl Run {
     {
         let mut was_unknown = false;
         loop {
-            let Err(error) = retry_until_known(self.policy.settle_within, name, &call).await else {
+            let Err(error) = retry_until_known(self.policy().settle_within, name, &call).await else {
                 return Ok(());
             };
             was_unknown |= error.kind() == StoreErrorKind::Unknown;
@@ -82,7 +82,7 @@ impl Run {
 
     fn may_wait_out(&self, error: &StoreError) -> bool {
         matches!(error.kind(), StoreErrorKind::Unavailable | StoreErrorKind::Unknown)
-            && self.started.elapsed() < self.policy.max_execution
+            && self.started.elapsed() < self.policy().max_execution
     }
 
     fn stall(&self, stall: Stall, error: Option<&StoreError>) {
@@ -145,7 +145,7 @@ impl TransactionWait {
         if has_moved {
             self.last_progress = Instant::now();
         }
-        let is_stuck = self.last_progress.elapsed() >= run.policy.lease_span();
+        let is_stuck = self.last_progress.elapsed() >= run.policy().lease_span();
         if !self.must_commit
             || is_stuck
             || !run.may_wait_out(error)
@@ -153,7 +153,7 @@ impl TransactionWait {
         {
             return false;
         }
-        if self.since.elapsed() >= run.policy.settle_within {
+        if self.since.elapsed() >= run.policy().settle_within {
             run.stall(Stall::Transaction, Some(error));
         }
         sleep_until(Instant::now() + PAUSE).await;
@@ -163,14 +163,14 @@ impl TransactionWait {
     async fn heartbeat(&self) -> Infallible {
         loop {
             Box::pin(self.run.renew_while_waiting()).await;
-            sleep_until(Instant::now() + self.run.policy.lease_span() / 12).await;
+            sleep_until(Instant::now() + self.run.policy().lease_span() / 12).await;
         }
     }
 
     /// Releases the caller after twice `settle_within`. An attempt may take that long by default, so a short
     /// queue still ends in a response.
     async fn stall_later(&self) -> Infallible {
-        sleep_until(self.since + self.run.policy.settle_within * 2).await;
+        sleep_until(self.since + self.run.policy().settle_within * 2).await;
         self.run.stall(Stall::Transaction, None);
         pending().await
     }

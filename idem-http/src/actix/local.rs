@@ -28,6 +28,7 @@ use super::{Idempotency, convert, pipe::Pipe};
 use crate::{
     Problem,
     idempotency::finished::Lacking,
+    idempotency::wrapper::Wrapper,
     run::{Failed, boxed, slot::Slot},
 };
 
@@ -112,8 +113,8 @@ impl Idempotency {
         // The local task is spawned before the claim, because only the request's task can spawn it, and the
         // request's task may be gone by the time that the key is claimed.
         let (hand_back, handed_back) = oneshot::channel();
-        let is_repeatable = self.rules.settings.is_repeatable;
-        actix_web::rt::spawn(dispatch(start_receiver, theirs, call, head.clone(), hand_back, is_repeatable));
+        let wrapper = self.rules.settings.wrapper;
+        actix_web::rt::spawn(dispatch(start_receiver, theirs, call, head.clone(), hand_back, wrapper));
         let remote = async move |operation, request: Request<Pipe>| {
             let (result_sender, result_receiver) = oneshot::channel();
             let (run, span) = (CurrentRun::get(), Span::current());
@@ -150,10 +151,10 @@ async fn dispatch(
     call: Call,
     head: Head,
     hand_back: oneshot::Sender<LocalBoxFuture<'static, ()>>,
-    is_repeatable: bool,
+    wrapper: Wrapper,
 ) {
     let Ok(start) = start_receiver.await else { return };
-    if start.operation.is_some() && !is_repeatable {
+    if start.operation.is_some() && !wrapper.runs_in_request_task() {
         serve(start, request, call, head).await;
     } else {
         drop(hand_back.send(Box::pin(serve(start, request, call, head))));

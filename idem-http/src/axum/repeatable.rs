@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     Idempotency,
+    idempotency::wrapper::Wrapper,
     run::{
         boxed,
         repeatable::{Retry, begin, ended},
@@ -115,6 +116,6 @@ impl Idempotency {
                 T::check(request.map(Body::from), &state, has_layer).await.err().unwrap_or(response)
             })
         };
-        AnyHandler::new(self.clone().for_repeatable(), Arc::new(call))
+        AnyHandler::new(self.clone().for_wrapper(Wrapper::Repeatable), Arc::new(call))
     }
 }

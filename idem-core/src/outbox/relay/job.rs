@@ -9,12 +9,12 @@ use tracing::{Instrument as _, Span, info_span};
 use super::{Relay, backoff};
 use crate::{
     KeyStatus, Policy,
-    engine::CrashLock,
     error::ErrorKind,
     outbox::{
         FailedMessage, Outgoing,
         queued::{AttemptError, JobEnd, JobRunner, Permits, QueuedJob},
     },
+    run::crash_lock::CrashLock,
     trace_context::TraceContext,
 };
 

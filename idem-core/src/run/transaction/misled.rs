@@ -44,7 +44,7 @@ impl Run {
     pub(crate) async fn is_misled(&self, progress: &mut Progress) -> bool {
         let confirmation = self.confirmation.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(confirmation) = confirmation {
-            let confirmed = timeout(self.policy.settle_within, confirmation).await.unwrap_or_else(|_| {
+            let confirmed = timeout(self.policy().settle_within, confirmation).await.unwrap_or_else(|_| {
                 let error = StoreError::new(StoreErrorKind::Unavailable, "rollback");
                 Err(error.because("the connection of a dropped transaction does not respond"))
             });

@@ -61,7 +61,7 @@ impl Run {
         unknown: StoreError,
     ) -> Result<Outcome, Error> {
         event::outcome_unknown(unknown.operation());
-        let within = self.policy.settle_within;
+        let within = self.policy().settle_within;
         let outcome = loop {
             match claim_until_known(&*self.store, &self.request, within, true).await {
                 Err(error) if progress.must_commit() && self.wait_to_write_again(&error).await => {}
@@ -71,7 +71,7 @@ impl Run {
         match outcome {
             Ok((ClaimOutcome::Completed(response), _)) => Ok(Outcome::Ended(response)),
             Ok((ClaimOutcome::Claimed(claim), sent)) if claim.fence() == self.claim.fence() => {
-                self.lease.extend(self.policy.lease_span(), sent);
+                self.lease.extend(self.policy().lease_span(), sent);
                 Ok(Outcome::StillOwned(claim.checkpoint()))
             }
             Ok((ClaimOutcome::Claimed(other), _)) => {
@@ -102,13 +102,13 @@ impl Run {
     async fn give_back(&self, other: &Claim, was_unsynced: bool) {
         let end = match other.origin() {
             Origin::New | Origin::Expired if was_unsynced => self.store.release(other, Duration::ZERO),
-            Origin::Retried if was_unsynced => self.store.release(other, self.policy.retention_span()),
+            Origin::Retried if was_unsynced => self.store.release(other, self.policy().retention_span()),
             Origin::New | Origin::Expired | Origin::Retried | Origin::TakenOver | Origin::Reissued => {
                 self.store.renew(other, Duration::ZERO)
             }
         };
         // If this fails, the lease ends by itself.
-        let _ = timeout(self.policy.settle_within, catch_panic("release", end)).await;
+        let _ = timeout(self.policy().settle_within, catch_panic("release", end)).await;
     }
 
     pub(super) fn lost_in_transaction(&self, progress: &mut Progress) -> Error {
@@ -118,7 +118,7 @@ impl Run {
     /// Renews the lease if less than a third is left. [`heartbeat`](Self::heartbeat) does not renew it during
     /// a transaction.
     pub(super) async fn renew_if_overdue(&self) {
-        let span = self.policy.lease_span() / 3;
+        let span = self.policy().lease_span() / 3;
         if self.lease.ends_within(span) {
             self.renew(Instant::now() + span).await;
         }
