@@ -6,7 +6,10 @@ use sqlx::ConnectOptions as _;
 use tokio::runtime::Handle;
 use tokio_postgres::{Client, NoTls};
 
-use crate::rig::{Rig, answer, by, message};
+use crate::{
+    guard::{ENDS, WRITES, orders},
+    rig::{Rig, answer, by, message},
+};
 
 async fn begin(store: &PostgresStore) -> Result<TokioPostgres<Client>, BoxError> {
     let mut url = store.pool().connect_options().to_url_lossy();
@@ -38,4 +41,32 @@ async fn another_driver_commits_steps_events_messages_and_the_answer() {
     for rows in ["_part", "_inbox", "_outbox", " WHERE status = 'completed'"] {
         assert!(rig.count(&format!("idempotency_key{rows}")).await > 0, "{rows}");
     }
+}
+
+#[tokio::test]
+async fn a_commit_or_a_rollback_through_another_driver_neither_doubles_nor_loses_a_row() {
+    let (rig, mut expected) = (Rig::new(by()).await, 0);
+    for (write, rows) in WRITES {
+        for end in ENDS {
+            let key = format!("{rows}-{}", end.replace([' ', ';'], ""));
+            let order = async |end: &'static str| {
+                let work = async move |op, store: PostgresStore| {
+                    let mut tx = store.begin_with(begin(&store), op).await?;
+                    tx.client().batch_execute(&format!("SET LOCAL search_path = {}", schema(&store))).await?;
+                    tx.client().batch_execute(write).await?;
+                    drop(tx.client().batch_execute(end).await);
+                    Ok(tx.complete(answer()).await?)
+                };
+                (rig.run(&key, work).await, orders(&rig).await)
+            };
+            assert_eq!(order(end).await, (false, expected), "{key}");
+            expected += rows;
+            assert_eq!(order("SELECT 1").await, (true, expected), "the retry of {key}");
+        }
+    }
+}
+
+/// The rig names its connections after its schema.
+fn schema(store: &PostgresStore) -> String {
+    store.pool().connect_options().get_application_name().unwrap().to_owned()
 }

@@ -8,6 +8,7 @@
 mod calls;
 #[cfg(feature = "tokio-postgres")]
 mod driver;
+mod guard;
 mod layout;
 mod rig;
 mod shards;

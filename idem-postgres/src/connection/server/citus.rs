@@ -69,8 +69,6 @@ use crate::connection::Failure;
 ///
 /// # Differences from a single server
 ///
-/// * Nothing stops a `COMMIT` that your own code sends in idem's transaction, and a retry then writes its rows
-///   again.
 /// * A crash during a two-phase commit keeps its keys locked until Citus finishes the commit. Lower
 ///   `citus.recover_2pc_interval` from its default of a minute.
 /// * Citus does not fail over by itself, so give each node a synchronous standby. The store confirms commits

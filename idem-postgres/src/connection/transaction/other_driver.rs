@@ -27,7 +27,7 @@ use tokio::{
 use super::adapter::{DriverError, Transaction};
 use crate::{
     connection::{Backend, Bind as _, Call, Columns, Connections, DENIED, Failure, Kind, Priority, Texts},
-    sql::{CLOSE_GUARD, DECLARE_GUARD, Form, Statement},
+    sql::{CLOSE_GUARD, DECLARE_GUARD, Statement},
 };
 
 const BEGINNING: &str = "begin";
@@ -164,9 +164,9 @@ impl<T: Transaction> OtherDriverTx<T> {
         self.send_text(sql, values, timed_out).await
     }
 
-    /// Lets only the store commit the transaction. The guard was not tested on Citus.
+    /// Lets only the store commit the transaction.
     pub(crate) async fn declare_guard(&mut self) -> Result<(), StoreError> {
-        self.is_guarded = self.connections.form() == Form::Local;
+        self.is_guarded = true;
         self.send_if_guarded(BEGINNING, DECLARE_GUARD).await
     }
 
