@@ -38,6 +38,10 @@ pub enum Warning {
     /// This role cannot use the table with the suffix `_part`, which long journals need. Grant it `SELECT`,
     /// `INSERT` and `DELETE` there, without row level security.
     PartsDenied,
+    /// This role cannot delete from the table with the suffix `_action`, so an erase fails or leaves rows there, and
+    /// `keep_decisions` leaves old actions. If it does either, grant it `SELECT` and `DELETE` there, without row
+    /// level security.
+    ActionsDenied,
     /// A consumer of logical changes counts as a synchronous standby, so a failover can lose keys. Name only
     /// physical standbys in `synchronous_standby_names`.
     StandbyLogical,
@@ -86,6 +90,10 @@ impl fmt::Display for Warning {
             Self::PartsDenied => {
                 "long journals need the _part table; grant this role SELECT, INSERT and DELETE on it, without \
                  row level security"
+            }
+            Self::ActionsDenied => {
+                "an erase and keep_decisions need the _action table; if this role does either, grant it SELECT and \
+                 DELETE on that table, without row level security"
             }
             Self::IsolationLowered => {
                 "the default isolation level is higher, but `begin` and `step` use READ COMMITTED; protect what they \

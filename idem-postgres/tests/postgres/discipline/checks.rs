@@ -96,6 +96,25 @@ async fn a_new_role_is_told_of_tables_that_it_cannot_use() {
 }
 
 #[tokio::test]
+async fn a_role_that_could_not_erase_actions_is_warned_and_passes_the_check() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql("CREATE ROLE service; GRANT ALL ON ALL TABLES IN SCHEMA public TO service").await;
+    let options = rig.database.options().options([("role", "service")]);
+    let store = PostgresStore::with(pool_to(options, 2), settings(30_000)).await.unwrap();
+    for (change, is_warned) in [
+        ("SELECT", false),
+        ("REVOKE DELETE ON idempotency_key_action FROM service", true),
+        ("GRANT DELETE ON idempotency_key_action TO service", false),
+        ("ALTER TABLE idempotency_key_action ENABLE ROW LEVEL SECURITY", true),
+        ("DROP TABLE idempotency_key_action", false),
+    ] {
+        rig.sql(change).await;
+        assert_eq!(warns(&store, Warning::ActionsDenied).await, is_warned, "{change}");
+    }
+}
+
+#[tokio::test]
 async fn a_role_that_may_not_read_the_subscriptions_passes_the_check() {
     let server = Postgres::builder().start().await;
     let rig = shop(&server).await;
