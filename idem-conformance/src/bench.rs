@@ -20,7 +20,8 @@ use tokio::{sync::Barrier, task::JoinSet, time::Instant};
 
 use crate::{
     Harness,
-    judge::{Window, explain},
+    judge::{Window, explain, objections},
+    show,
     step::{Reply, Step},
     trail::{TRAIL, Trail},
 };
@@ -39,8 +40,8 @@ pub(crate) const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLos
 pub(crate) const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
 
 pub(crate) const OVERLAP: &str = "these calls ran at the same time. Does each write read the record and then the clock, and store \
-    its result, under one lock or one checked swap? Does a sweep check a record again as it deletes it? Can an \
-    index or a cache be stale?";
+    its result, under one lock or one checked swap? Is the record read again after a lost swap? Does a sweep check \
+    a record again as it deletes it? Can an index or a cache be stale?";
 
 /// The time at which a case stops repeating, so that a slow store gets fewer rounds instead of a failure.
 #[derive(Clone, Copy)]
@@ -255,9 +256,14 @@ impl Bench {
             .iter()
             .map(|order| explain(before.as_ref(), order, after.as_ref(), window))
             .collect();
+        let line = |(step, reply)| format!("\n    {} -> {}", show::step(step), show::reply(reply));
         assert!(
             verdicts.iter().any(Result::is_ok),
-            "no order of the calls explains what was seen: {verdicts:#?}\n  calls: {steps:#?}\n  answers: {replies:#?}\n  record before: {before:?}\n  record after: {after:?}"
+            "no order of the calls explains what was seen:{}\n  calls:{}\n  record before: {}\n  record after: {}",
+            objections(&verdicts),
+            steps.iter().zip(&replies).map(line).collect::<String>(),
+            show::record(before.as_ref()),
+            show::record(after.as_ref())
         );
         replies
     }

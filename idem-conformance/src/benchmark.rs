@@ -40,7 +40,7 @@ use counted::Counted;
 use futures_util::future::BoxFuture;
 use idem_core::{BoxError, KeyId, admin::Admin, error::Invalid};
 pub use measurement::{Measurement, Workload};
-pub use report::Report;
+pub use report::BenchmarkReport;
 
 use crate::{Harness, MemoryHarness};
 
@@ -58,7 +58,7 @@ type Charge = Arc<dyn Fn(Workload, KeyId) -> BoxFuture<'static, Result<(), BoxEr
 /// # Panics
 /// If the store fails or returns a wrong outcome, or if it is called inside a runtime.
 #[expect(clippy::print_stdout, clippy::print_stderr, reason = "printing is its purpose")]
-pub fn run<H: Harness>() -> Report {
+pub fn run<H: Harness>() -> BenchmarkReport {
     let name = type_name::<H>().split('<').next().and_then(|path| path.rsplit("::").next());
     let measure = async {
         let benchmark = Benchmark::new().store("memory", MemoryHarness::start().await);
@@ -170,7 +170,7 @@ impl Benchmark {
     ///
     /// # Cancel safety
     /// A dropped call aborts its tasks and drops the harnesses.
-    pub async fn run(self) -> Result<Report, BoxError> {
+    pub async fn run(self) -> Result<BenchmarkReport, BoxError> {
         let Self { mut stores, charges, in_flight, each, mut progress } = self;
         if stores.is_empty() {
             return Err(Invalid::new("stores", "at least one").seen(0).into());
@@ -216,7 +216,7 @@ impl Benchmark {
             rounds.chunk_by(|one, other| row(one) == row(other)).filter(|rounds| rounds.len() == ROUNDS);
         let rows = rows.filter_map(Measurement::of_rounds);
         let (measurements, charges) = rows.partition(|it| Workload::ALL.contains(&it.workload));
-        Ok(Report { measurements, charges, in_memory, failures: failures.into_values().collect() })
+        Ok(BenchmarkReport { measurements, charges, in_memory, failures: failures.into_values().collect() })
     }
 }
 

@@ -28,7 +28,7 @@ use crate::bench::Bench;
 /// One promise of the contract and its case.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Case {
+pub struct TestCase {
     /// The name of the case and of its test. It begins with the group.
     pub name: &'static str,
     /// The part of the contract to which the case belongs.
@@ -51,8 +51,8 @@ macro_rules! run {
 /// Makes the list of cases, and the macro that makes a test of each. `$d` is a dollar sign.
 macro_rules! list {
     (($d:tt) $($group:ident { $($name:ident $promise:literal)+ })+) => {
-        pub(crate) const ALL: &[Case] = &[$($(
-            Case {
+        pub(crate) const ALL: &[TestCase] = &[$($(
+            TestCase {
                 name: stringify!($name),
                 group: stringify!($group),
                 promise: $promise,

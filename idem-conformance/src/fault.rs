@@ -16,7 +16,7 @@ use idem_core::{
     store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint, Repeat},
 };
 
-pub use plan::{Delayed, Held};
+pub use plan::{DelayedCall, Held};
 use plan::{Fault, Plan};
 
 /// A method of the store traits.
@@ -116,8 +116,8 @@ impl Faulty {
         self.plan.add(call, Fault::Fail(kind));
     }
 
-    /// The next such call is delayed: its caller gets `Unknown` at once, and [`Delayed::land`] does the call later.
-    pub fn delay(&self, call: Call) -> Delayed {
+    /// The next such call is delayed: its caller gets `Unknown` at once, and [`DelayedCall::land`] does the call later.
+    pub fn delay(&self, call: Call) -> DelayedCall {
         let (fault, delayed) = plan::delay();
         self.plan.add(call, fault);
         delayed

@@ -11,6 +11,8 @@ use crate::{
     trail::{TRAIL, Trail},
 };
 
+const SLOW_OR_STUCK: &str = "the store is only slow, or a call waits for a lock that is never freed.";
+
 /// Runs a case, a walk or a history. The error is the message of its panic, or says that it is stuck.
 pub(crate) async fn guarded<T>(trail: &Arc<Trail>, trial: impl Future<Output = T>) -> Result<T, String> {
     let trial = TRAIL.scope(Arc::clone(trail), trial);
@@ -18,7 +20,10 @@ pub(crate) async fn guarded<T>(trail: &Arc<Trail>, trial: impl Future<Output = T
         Ok(ended) => {
             ended.map_err(|panic| message(&*panic).unwrap_or("a panic without a message").to_owned())
         }
-        Err(_) => Err(format!("not answered within {PATIENCE:?}")),
+        Err(_) => {
+            trail.suspect(Some(SLOW_OR_STUCK));
+            Err(format!("not answered within {PATIENCE:?}"))
+        }
     }
 }
 

@@ -8,9 +8,15 @@ mod differences;
 #[cfg(test)]
 mod tests;
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime},
+};
 
-use idem_core::store::{AttemptId, ClaimOutcome, OperationId, Origin, Record};
+use idem_core::{
+    error::StoreErrorKind,
+    store::{AttemptId, ClaimOutcome, OperationId, Origin, Record},
+};
 
 use crate::step::{Random, Reply, Step};
 pub(crate) use differences::Wrong;
@@ -19,6 +25,8 @@ use differences::{differences, of_responses};
 const ANSWER: &str =
     "does the call pass the current record and the store's clock to `state`, and return its answer?";
 const ERROR: &str = "the store has failed, or reports its database's refusal as another kind of error.";
+const STALE: &str = "has the call judged a stale record, as from a cache or a replica? Or does it report a lost \
+    swap, instead of reading the record again?";
 const RECORD: &str = "is each write committed before it returns, under the name by which `find` reads it?";
 const IDS: &str = "does the store draw a random id for each new operation and each decision?";
 
@@ -71,6 +79,12 @@ pub(crate) fn explain(
     between(after, early.as_ref(), late.as_ref())
 }
 
+/// Lists why each order of some calls does not explain them, one distinct reason in each line.
+pub(crate) fn objections(verdicts: &[Result<(), Wrong>]) -> String {
+    let all = verdicts.iter().filter_map(|verdict| verdict.as_ref().err());
+    all.map(|wrong| format!("\n    {wrong:?}")).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
 pub(crate) fn wrong_answer(seen: &Reply, expected: &Reply) -> Wrong {
     let of_replay = match (seen, expected) {
         (
@@ -79,7 +93,11 @@ pub(crate) fn wrong_answer(seen: &Reply, expected: &Reply) -> Wrong {
         ) => of_responses(seen, stored),
         _ => None,
     };
-    let cause = if seen.error().is_some() { ERROR } else { ANSWER };
+    let cause = match seen.error() {
+        None => ANSWER,
+        Some(StoreErrorKind::ClaimLost | StoreErrorKind::TooLate) => STALE,
+        Some(_) => ERROR,
+    };
     of_replay
         .unwrap_or_else(|| Wrong { seen: format!("the answer is {seen:?} and must be {expected:?}"), cause })
 }

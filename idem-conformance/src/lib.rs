@@ -2,7 +2,7 @@
 //!
 //! Use this crate when you write a store, that is the two traits [`KeyStore`](idem_core::KeyStore) and
 //! [`Admin`](idem_core::admin::Admin) over a database. The suite checks whether the store is safe for payments. Write a [`Harness`],
-//! which starts a fresh store and lets time pass for it, and name it in [`suite!`]: every [`Case`] becomes a `#[test]`.
+//! which starts a fresh store and lets time pass for it, and name it in [`suite!`]: every [`TestCase`] becomes a `#[test]`.
 //!
 //! ```
 //! use std::{sync::Arc, time::Duration};
@@ -141,6 +141,7 @@ pub mod search;
 #[cfg(feature = "suites")]
 mod seed;
 #[cfg(feature = "suites")]
+mod show;
 mod step;
 #[cfg(feature = "suites")]
 mod suite;
@@ -160,9 +161,9 @@ pub mod transactions;
 
 pub use async_trait::async_trait;
 #[cfg(feature = "suites")]
-pub use cases::Case;
+pub use cases::TestCase;
 #[cfg(feature = "suites")]
-pub use fault::{Call, Delayed, Faulty, Held};
+pub use fault::{Call, DelayedCall, Faulty, Held};
 #[cfg(all(feature = "testcontainers", feature = "postgres"))]
 pub use harness::container::postgres::PostgresContainer;
 #[cfg(all(feature = "testcontainers", feature = "redis-cache"))]

@@ -4,7 +4,6 @@
 mod plan;
 mod play;
 mod search;
-pub(crate) mod show;
 #[cfg(test)]
 mod tests;
 
@@ -21,7 +20,7 @@ use crate::{
     bench::{Bench, OVERLAP},
     guard::{guarded, runtime},
     judge::Window,
-    seed,
+    seed, show,
     trail::Trail,
 };
 

@@ -12,7 +12,7 @@ use std::{
 use futures_util::future::BoxFuture;
 
 use crate::{
-    Case, Harness,
+    Harness, TestCase,
     bench::Bench,
     guard::{guarded, runtime},
     trail::Trail,
@@ -22,7 +22,7 @@ use crate::{
 const SLOW: Duration = Duration::from_secs(20);
 
 /// Every case, group by group.
-pub fn cases() -> &'static [Case] {
+pub fn cases() -> &'static [TestCase] {
     crate::cases::ALL
 }
 
@@ -39,7 +39,7 @@ pub async fn run_case<H: Harness>(name: &str) {
     case.__run_on(H::start()).await;
 }
 
-impl Case {
+impl TestCase {
     /// Like [`run_case`], for a harness whose start needs arguments. Returns the hooks for lack of which the
     /// case was skipped. Not a stable interface.
     #[doc(hidden)]
@@ -61,7 +61,7 @@ pub(crate) async fn judge(name: &str, promise: &str, trial: BoxFuture<'_, ()>) {
     // A thread, because a store that never yields also stops the timeout.
     thread::spawn(move || {
         if ended.recv_timeout(SLOW) == Err(RecvTimeoutError::Timeout) {
-            watched.say(&format!("still running after {SLOW:?}{}", watched.lines()));
+            watched.say(&format!("still running after {SLOW:?}{}", watched.last_events()));
         }
     });
     if let Err(failure) = guarded(&trail, trial).await {

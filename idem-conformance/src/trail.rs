@@ -72,7 +72,12 @@ impl Trail {
     pub(crate) fn lines(&self) -> String {
         let cause =
             lock(&self.suspicion).map(|cause| format!("\n  likely cause: {cause}")).unwrap_or_default();
-        format!("{cause}{}{}", lock(&self.input), self.errors())
+        format!("{cause}{}", self.last_events())
+    }
+
+    /// The last input and errors, without a suspicion.
+    pub(crate) fn last_events(&self) -> String {
+        format!("{}{}", lock(&self.input), self.errors())
     }
 
     /// Not `eprintln!`, whose output the test runner shows only after a failure.

@@ -6,7 +6,7 @@ pub(crate) mod claim;
 use bytes::Bytes;
 use idem_core::{
     Fingerprint, KeyId, Scope, StoredResponse,
-    admin::{Decided, LoggedDecision},
+    admin::{Decided, Decision, LoggedDecision},
     error::StoreError,
     store::{
         AttemptId, Claim, Fence, Key, OperationId, Origin, Record, RecoveryPoint, RepeatUntil, State,
@@ -91,15 +91,10 @@ impl Columns<'_> {
     }
 
     pub(crate) fn decision(&self) -> Result<LoggedDecision, StoreError> {
-        let decision = match self.value::<&str>("decision")? {
-            "completed" => "completed",
-            "not_done" => "not_done",
-            "resumed" => "resumed",
-            _ => return Err(self.corrupt("decision")),
-        };
         Ok(LoggedDecision {
             operation: self.operation_id()?,
-            decision,
+            decision: Decision::parse_name(self.value("decision")?)
+                .ok_or_else(|| self.corrupt("decision"))?,
             decided: self.decided()?,
             at: self.time("decided_at")?,
         })

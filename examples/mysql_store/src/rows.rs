@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idem::{
     KeyId,
-    admin::{Decided, LoggedDecision},
+    admin::{Decided, Decision, LoggedDecision},
     error::{StoreError, StoreErrorKind},
     store::{OperationId, Record},
 };
@@ -182,10 +182,7 @@ fn logged_decision(row: &MySqlRow) -> Result<LoggedDecision, Failure> {
     let reason: &str = row.try_get("reason")?;
     Ok(LoggedDecision {
         operation: operation(row)?,
-        decision: ["completed", "not_done", "resumed"]
-            .into_iter()
-            .find(|it| *it == name)
-            .ok_or_else(corrupt)?,
+        decision: Decision::parse_name(name).ok_or_else(corrupt)?,
         decided: Decided::new(by, reason).map_err(|_| corrupt())?,
         at: time(row.try_get("decided_at")?),
     })

@@ -9,7 +9,7 @@ use std::{
 
 use idem_conformance::{
     Harness, MemoryHarness, SqliteHarness,
-    benchmark::{Benchmark, Report},
+    benchmark::{Benchmark, BenchmarkReport},
 };
 use idem_core::{BoxError, Engine, admin::Admin, error::Invalid};
 use idem_redis_cache::{Hints, NegativeCache};
@@ -182,7 +182,7 @@ fn cached(store: Arc<dyn Admin>, hints: Option<Hints>) -> Arc<dyn Admin> {
 
 /// There are `conditions` for each store in the order of the report, but none for a store behind Redis.
 fn describe(
-    report: &Report,
+    report: &BenchmarkReport,
     conditions: &[Option<Conditions>],
     has_lost_redis: bool,
     json: bool,

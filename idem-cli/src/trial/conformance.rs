@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use idem_conformance::{Case, Harness as _, MemoryHarness, SqliteHarness, cases, jobs};
+use idem_conformance::{Harness as _, MemoryHarness, SqliteHarness, TestCase, cases, jobs};
 use idem_core::BoxError;
 use idem_postgres::Distribution;
 
@@ -90,7 +90,7 @@ impl Scratch {
         })
     }
 
-    async fn run_case(&self, case: &Case) -> Result<Verdict, BoxError> {
+    async fn run_case(&self, case: &TestCase) -> Result<Verdict, BoxError> {
         match self {
             Self::Memory => Ok(verdict(case.__run_on(MemoryHarness::start())).await),
             Self::Sqlite(folder) => {

@@ -15,7 +15,7 @@ difference.
 /// The result of a benchmark. `Display` gives a table.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Report {
+pub struct BenchmarkReport {
     /// Sorted by workload, by the number in flight, and by the order in which the stores were added.
     pub measurements: Vec<Measurement>,
     /// The whole charges of `idem bench`, in the same order.
@@ -26,7 +26,7 @@ pub struct Report {
     pub(super) failures: Vec<String>,
 }
 
-impl Report {
+impl BenchmarkReport {
     /// Returns a JSON object with the table in `text`, and `measurements`. Each of these has `store`,
     /// `workload`, `in_flight`, `operations`, `rate`, `slowest_rate`, `fastest_rate`, `p50_seconds` and
     /// `p99_seconds`. It also has the `ratio` to the first store, which is `null` for that one, and `is_noise`,
@@ -63,7 +63,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for BenchmarkReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let tables = [&self.charges, &self.measurements].map(|rows| self.against_first_durable(rows));
         let [charges, calls] = tables;

@@ -10,7 +10,7 @@ use idem_core::{
 
 use super::scene::{Doubt, Scene, arrange, decisions, doubt, each_of_these};
 use crate::{
-    Delayed, Faulty,
+    DelayedCall, Faulty,
     bench::{Bench, LEASE, MARGIN, RETENTION, answer, point, request},
     judge::explain,
     step::{Reply, Step},
@@ -52,7 +52,7 @@ async fn lost(bench: &Bench, step: &Step, landed: bool) -> Reply {
 }
 
 /// Sends a call that does not arrive yet.
-async fn delayed(bench: &Bench, step: &Step) -> Delayed {
+async fn delayed(bench: &Bench, step: &Step) -> DelayedCall {
     let faulty = Faulty::new(Arc::clone(&bench.store));
     let delayed = faulty.delay(step.method());
     let reply = step.call(&faulty).await;
@@ -61,7 +61,7 @@ async fn delayed(bench: &Bench, step: &Step) -> Delayed {
 }
 
 /// Lets the call arrive: the record has changed since, and the call changes nothing.
-async fn lands_nowhere(bench: &Bench, id: &KeyId, delayed: Delayed) -> Option<ClaimOutcome> {
+async fn lands_nowhere(bench: &Bench, id: &KeyId, delayed: DelayedCall) -> Option<ClaimOutcome> {
     let before = bench.record(id).await;
     let answer = delayed.land().await;
     assert_eq!(bench.record(id).await, before, "a late call changed the record; it was answered {answer:?}");

@@ -12,7 +12,7 @@ pub(super) use super::storage::{
 };
 use crate::{
     bench::{Bench, MOST_POLLS, answer, request},
-    judge::explain,
+    judge::{explain, objections},
     step::{Reply, Step},
 };
 
@@ -57,7 +57,8 @@ async fn dropped_at_each_poll(bench: &Bench, scene: Scene) {
         let verdicts = histories.map(|history| explain(before.as_ref(), history, after.as_ref(), window));
         assert!(
             verdicts.iter().any(Result::is_ok),
-            "{scene:?} dropped after {polls} polls and sent again: {verdicts:#?}\n  answer: {again:?}\n  record before: {before:?}\n  record after: {after:?}\n  likely cause: does the call write in several steps, or leave a lock or a transaction open when it is dropped?"
+            "{scene:?} dropped after {polls} polls and sent again:{}\n  answer: {again:?}\n  record before: {before:?}\n  record after: {after:?}\n  likely cause: does the call write in several steps, or leave a lock or a transaction open when it is dropped?",
+            objections(&verdicts)
         );
         assert_eq!(again.error(), None, "{scene:?} dropped after {polls} polls and sent again");
         if finished {

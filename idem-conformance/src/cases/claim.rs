@@ -260,12 +260,8 @@ pub(super) async fn claim_never_expires_what_is_in_progress(bench: &Bench) {
 }
 
 pub(super) async fn claim_meets_a_key_that_begins_anew(bench: &Bench) {
-    let mut stale = Vec::new();
-    for _ in 0..50 {
-        stale.push(bench.fresh().await);
-    }
-    bench.elapse(LEASE + MARGIN).await;
-    for (round, (id, owner)) in stale.into_iter().enumerate() {
+    for round in bench.rounds(50) {
+        let (id, owner) = bench.claimed_ago(LEASE + MARGIN).await;
         let (store, steps) =
             (Arc::clone(&bench.other), (Step::Claim(request(&id)), Step::Claim(request(&id))));
         // The claim may read the record now, and later overwrite the first version of the next operation.

@@ -74,14 +74,14 @@ impl Plan {
 
 /// A delayed call. The call is done when the test calls `land`, and never if this handle is dropped.
 #[must_use = "a delayed call is never done if its handle is dropped"]
-pub struct Delayed(oneshot::Receiver<BoxFuture<'static, Landing>>);
+pub struct DelayedCall(oneshot::Receiver<BoxFuture<'static, Landing>>);
 
-pub(super) fn delay() -> (Fault, Delayed) {
+pub(super) fn delay() -> (Fault, DelayedCall) {
     let (sender, receiver) = oneshot::channel();
-    (Fault::Delay(sender), Delayed(receiver))
+    (Fault::Delay(sender), DelayedCall(receiver))
 }
 
-impl Delayed {
+impl DelayedCall {
     /// Does the call now, with its original arguments, and returns the store's reply: the outcome if it was a
     /// claim, else `None`. Waits if the call was not made yet.
     ///
@@ -100,9 +100,9 @@ impl Delayed {
     }
 }
 
-impl fmt::Debug for Delayed {
+impl fmt::Debug for DelayedCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Delayed")
+        f.write_str("DelayedCall")
     }
 }
 

@@ -19,6 +19,13 @@ fn record() -> Record {
 }
 
 #[test]
+fn a_wrong_refusal_is_blamed_on_a_stale_read_and_not_on_a_failure() {
+    let cause = |kind| wrong_answer(&Reply::Write(Err(kind)), &Reply::Write(Ok(()))).cause;
+    assert!(cause(StoreErrorKind::ClaimLost).contains("stale"));
+    assert!(cause(StoreErrorKind::Unavailable).contains("has failed"));
+}
+
+#[test]
 fn every_field_of_a_record_is_compared() {
     let seen = record();
     assert_eq!(differences(&seen, &seen, &seen).len(), 0);

@@ -13,7 +13,7 @@ use tokio::{
 
 use super::plan::{Answers, Fault, Move};
 use crate::{
-    Delayed, Faulty,
+    DelayedCall, Faulty,
     fault::same_claim,
     panics::lock,
     step::{Reply, Step},
@@ -118,7 +118,7 @@ impl Caller {
     }
 }
 
-async fn land(delayed: Delayed, after: usize) {
+async fn land(delayed: DelayedCall, after: usize) {
     yield_times(after).await;
     let _outcome = delayed.land().await;
 }

@@ -10,7 +10,7 @@ use idem_core::{
     store::{AttemptId, OperationId, Origin, Record},
 };
 
-use super::show;
+use crate::show;
 use crate::{
     judge::{Window, agree},
     step::{Random, Reply, Step},

@@ -32,6 +32,8 @@ enum Trap {
     Clock(fn(Duration) -> Duration),
     Refuses,
     Hangs,
+    /// Is right, but each claim takes a second.
+    Slow,
     /// Fails each claim but those with which a check reads the clock.
     Breaks,
 }
@@ -60,6 +62,7 @@ impl Hook for Server {
                 let now = self.began + shows(self.began.elapsed().unwrap());
                 self.clock.advance(now.duration_since(self.clock.now()).unwrap());
             }
+            Trap::Slow => tokio::time::sleep(Duration::from_secs(1)).await,
             Trap::Breaks if request.lease == MAX_SPAN => {}
             Trap::Breaks => {
                 return Err(StoreError::new(StoreErrorKind::Corrupt, "claim").with_source("bad page"));
@@ -151,6 +154,24 @@ fn a_history_shows_the_cause_of_the_stores_error() {
 async fn a_case_that_hangs_ends_with_its_name_and_its_call() {
     let why = report(Trap::Hangs, "claim_first_takes_the_key").await;
     assert!(why.starts_with("claim_first_takes_the_key") && why.contains("Claim of the key"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_race_that_does_not_end_is_not_blamed_on_its_order() {
+    let why = report(Trap::Hangs, "claim_of_many_has_one_winner").await;
+    assert!(why.contains("only slow") && !why.contains("at the same time"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_store_gets_fewer_rounds_of_a_race() {
+    assert_eq!(report(Trap::Slow, "claim_meets_a_key_that_begins_anew").await, "");
+}
+
+#[test]
+fn a_failed_race_fits_on_a_screen_and_asks_about_a_lost_swap() {
+    let run = |_| trial::run(wrong(Defect::CompleteWithoutCompare), "fence_decides_between_end_and_takeover");
+    let Some(Verdict::Rejected(why)) = (0..TRIES).map(run).find(Verdict::is_rejected) else { panic!() };
+    assert!(why.lines().count() <= 15 && why.contains("after a lost swap"), "{why}");
 }
 
 #[test]

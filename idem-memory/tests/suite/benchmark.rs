@@ -10,7 +10,7 @@ use std::{
 
 use idem_conformance::{
     Harness as _, MemoryHarness, async_trait,
-    benchmark::{Benchmark, Report, Workload},
+    benchmark::{Benchmark, BenchmarkReport, Workload},
 };
 use idem_core::{
     BoxError, KeyStore as _, StoredResponse,
@@ -66,7 +66,7 @@ impl Hook for Timed {
     }
 }
 
-async fn measure(defects: &[Defect]) -> Result<Report, BoxError> {
+async fn measure(defects: &[Defect]) -> Result<BenchmarkReport, BoxError> {
     let mut benchmark = Benchmark::new().in_flight([8, 1, 8])?;
     for &defect in defects {
         let wrap = move |store| Arc::new(Hooked(Timed(store, defect, AtomicU32::new(0)))) as _;

@@ -3,7 +3,7 @@
 
 use idem_core::{
     Fingerprint, KeyId, Scope, StoredResponse,
-    admin::{Decided, LoggedDecision},
+    admin::{Decided, Decision, LoggedDecision},
     store::{AttemptId, OperationId, Record, RecoveryPoint, RepeatUntil, State, StoredRequest},
 };
 use sqlx::{Row as _, SqliteConnection, sqlite::SqliteRow};
@@ -44,9 +44,7 @@ pub(crate) fn valid<T, E>(column: &str, value: Result<T, E>) -> Result<T, Failur
 }
 
 pub(crate) fn decision(row: &SqliteRow) -> Result<LoggedDecision, Failure> {
-    let text = |column: &str| row.try_get::<&str, _>(column);
-    let name = text("decision")?;
-    let name = ["completed", "not_done", "resumed"].into_iter().find(|known| *known == name);
+    let name = Decision::parse_name(row.try_get("decision")?);
     Ok(LoggedDecision {
         operation: OperationId::from_bytes(array(row, "operation")?),
         decision: name.ok_or_else(|| Failure::column("decision"))?,

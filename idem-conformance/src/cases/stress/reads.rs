@@ -21,7 +21,7 @@ use crate::{
     bench::{Bench, Deadline, LEASE, RETENTION, answer, point, request},
     cases::storage::{LIMIT, find, insist, several, take},
     judge::{Window, agree},
-    linear::show,
+    show,
     step::{Random, Reply, Step},
     trail::Trail,
 };

@@ -40,6 +40,12 @@ impl Decision {
             Self::Resume(_) => "resumed",
         }
     }
+
+    /// Returns the [name](Self::name) that a store has read back from its log, for [`LoggedDecision::decision`].
+    /// Returns `None` for any other text, which a store reports as `Corrupt`.
+    pub fn parse_name(stored: &str) -> Option<&'static str> {
+        ["completed", "not_done", "resumed"].into_iter().find(|name| *name == stored)
+    }
 }
 
 /// The author of a decision and the reason for it, for the log of decisions.
@@ -113,6 +119,17 @@ impl LoggedDecision {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_name_of_a_decision_is_read_back() {
+        let point = RecoveryPoint::new(1, "point", "").unwrap();
+        for decision in
+            [Decision::Complete(StoredResponse::expired()), Decision::NotDone, Decision::Resume(point)]
+        {
+            assert_eq!(Decision::parse_name(decision.name()), Some(decision.name()));
+        }
+        assert_eq!(Decision::parse_name("not done"), None);
+    }
 
     #[test]
     fn a_decision_has_a_name_and_a_reason_that_a_log_can_hold() {

@@ -8,7 +8,7 @@ use idem_core::{
 
 use crate::step::{Reply, Step};
 
-pub(super) fn step(step: &Step) -> String {
+pub(crate) fn step(step: &Step) -> String {
     match step {
         Step::Claim(request) => format!("claim as {}", id(request.attempt.to_bytes())),
         Step::Look(_) => "look".to_owned(),
