@@ -12,7 +12,7 @@ use graphile_worker::{IntoTaskHandlerResult, LocalQueueConfig, TaskHandler, Work
 use idem::{
     Engine, Job, JobName, Operation, PostgresStore,
     outbox::Relay,
-    worker::{Running, Worker},
+    worker::{RunningWorker, Worker},
 };
 use idem_test_support::{Database, Postgres};
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,7 @@ pub(crate) struct Queue {
 }
 
 enum Runner {
-    Idem { store: PostgresStore, job: Job<Payout, ()>, running: Option<Running> },
+    Idem { store: PostgresStore, job: Job<Payout, ()>, running: Option<RunningWorker> },
     Graphile { worker: Arc<graphile_worker::Worker>, running: Option<JoinHandle<()>> },
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use idem_console::{Case, Desk, Ruling};
+use idem_console::{CaseFile, Desk, Ruling};
 use idem_core::admin::Notes;
 
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     confirm, exit, input,
 };
 
-pub(crate) async fn settle(desk: &Desk, case: &Case, arguments: Settle) -> Output {
+pub(crate) async fn settle(desk: &Desk, case: &CaseFile, arguments: Settle) -> Output {
     let Settle { happened, not_done, new_key, any_shape, decided, .. } = arguments;
     let open = case.open();
     let happened = happened.into_iter().map(|argument| finding(&open, argument));
@@ -42,7 +42,7 @@ fn finding(open: &[String], (effect, result): (String, String)) -> (String, Opti
     (effect, Some(result))
 }
 
-pub(crate) async fn answer(desk: &Desk, case: &Case, arguments: Answer) -> Output {
+pub(crate) async fn answer(desk: &Desk, case: &CaseFile, arguments: Answer) -> Output {
     let Answer { status, body, content_type, decided, .. } = arguments;
     let body = match body.strip_prefix('@') {
         Some(file) => input::body(file, &content_type)?,
@@ -52,7 +52,7 @@ pub(crate) async fn answer(desk: &Desk, case: &Case, arguments: Answer) -> Outpu
     decide(desk, case, &ruling, &decided).await
 }
 
-async fn decide(desk: &Desk, case: &Case, ruling: &Ruling, decision: &Decision) -> Output {
+async fn decide(desk: &Desk, case: &CaseFile, ruling: &Ruling, decision: &Decision) -> Output {
     let signed = ruling.signed(&decision.by, &decision.why)?;
     let place = desk.place().await?;
     let route = case.record.route().map_or_else(String::new, |route| format!(", {route}"));

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use idem_console::{
     __command::{Found, Gap, JOBS_APART, JobLine, Line, Matches},
-    Case, Desk,
+    CaseFile, Desk,
 };
 
 use crate::{
@@ -34,7 +34,7 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
     let code = if cases.is_empty() { exit::NOT_FOUND } else { exit::DONE };
     if json {
         log_warnings(&warnings);
-        return Ok((json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>())?.0, code));
+        return Ok((json_lines(&cases.iter().map(CaseFile::summary).collect::<Vec<_>>())?.0, code));
     }
     let jobs = JobLine::beside(desk, &lines, cases).await.worded();
     let account = Found::of_account(desk, &lines, cases).await.worded();

@@ -7,7 +7,7 @@ use std::{
 
 use idem_console::{
     __command::{BLOCKED_ADVICE, JobLine},
-    Case, Choice, Condition, Desk, Details, Note, Refused, Report, utc,
+    CaseFile, CaseReport, Choice, Condition, Desk, Details, Note, Refused, utc,
 };
 use idem_core::store::__private::{Point, PointName};
 use serde::Serialize;
@@ -32,7 +32,7 @@ const NOT_STORED: &str =
 #[derive(Serialize)]
 struct Shown<'a> {
     #[serde(flatten)]
-    report: &'a Report,
+    report: &'a CaseReport,
     queued: &'a [JobLine],
     warnings: &'a [String],
 }
@@ -98,7 +98,7 @@ async fn queued(desk: &Desk, idem: &str, text: String, reveal: bool, json: bool)
     }
 }
 
-fn effects(text: &mut String, report: &Report, all: bool) -> fmt::Result {
+fn effects(text: &mut String, report: &CaseReport, all: bool) -> fmt::Result {
     let shown = report.effects(all);
     if shown.is_empty() && report.unsettled.is_empty() {
         return Ok(());
@@ -146,7 +146,7 @@ fn effects(text: &mut String, report: &Report, all: bool) -> fmt::Result {
     writeln!(text)
 }
 
-fn unsettled_calls(text: &mut String, report: &Report) -> fmt::Result {
+fn unsettled_calls(text: &mut String, report: &CaseReport) -> fmt::Result {
     if report.unsettled.is_empty() {
         return Ok(());
     }
@@ -168,16 +168,16 @@ fn unsettled_calls(text: &mut String, report: &Report) -> fmt::Result {
 }
 
 /// The provider key of an effect in both of its forms.
-fn provider_key(case: &Case, effect: &str) -> String {
+fn provider_key(case: &CaseFile, effect: &str) -> String {
     let key = case.record.provider_key(effect);
     format!("{}, or {}", key.hex(), key.uuid())
 }
 
-fn is_void_owed(report: &Report, effect: &str) -> bool {
+fn is_void_owed(report: &CaseReport, effect: &str) -> bool {
     !report.details.effects.iter().any(|it| it.name.strip_prefix("void ") == Some(effect))
 }
 
-fn owed_voids(text: &mut String, case: &Case, report: &Report) -> fmt::Result {
+fn owed_voids(text: &mut String, case: &CaseFile, report: &CaseReport) -> fmt::Result {
     for (effect, note) in report.effects(false) {
         if note.is_voided && is_void_owed(report, &effect.name) {
             let key = provider_key(case, &effect.name);
@@ -188,7 +188,7 @@ fn owed_voids(text: &mut String, case: &Case, report: &Report) -> fmt::Result {
 }
 
 /// Says what the name of the recovery point tells about a journal that cannot be opened.
-fn sealed_effect(text: &mut String, case: &Case) -> fmt::Result {
+fn sealed_effect(text: &mut String, case: &CaseFile) -> fmt::Result {
     let point = case.record.point.as_ref().map(|it| PointName::of(it).point);
     let name = match &point {
         Some(Point::Effect(name)) => name,
@@ -210,7 +210,7 @@ fn sealed_effect(text: &mut String, case: &Case) -> fmt::Result {
     writeln!(text, "  A decision may have replaced that key, so a missing key proves nothing.")
 }
 
-fn history(text: &mut String, report: Report, is_job: bool) -> fmt::Result {
+fn history(text: &mut String, report: CaseReport, is_job: bool) -> fmt::Result {
     let Details { same_request, revealed, .. } = report.details;
     for (at, event) in report.timeline {
         writeln!(text, "{at}  {event}")?;
@@ -242,7 +242,7 @@ fn history(text: &mut String, report: Report, is_job: bool) -> fmt::Result {
 }
 
 /// Tells a person how to go on with an operation that is in doubt, blocked or stopped.
-fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: &str) -> fmt::Result {
+fn next_step(text: &mut String, case: &CaseFile, report: &CaseReport, idem: &str, seen: &str) -> fmt::Result {
     let why = format!("--why {}", blank("REASON"));
     let answer = format!("  {idem} answer {seen} {} --body {} {why}", blank("STATUS"), blank("BODY"));
     writeln!(text)?;
@@ -317,7 +317,7 @@ fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: 
 }
 
 /// A stop does not keep the next run of a job from paying, but an answer does.
-pub(crate) fn ending_of_job(case: &Case, idem: &str) -> String {
+pub(crate) fn ending_of_job(case: &CaseFile, idem: &str) -> String {
     let effects: Vec<_> = case.effects().iter().map(|effect| line(&effect.name)).collect();
     let first = if effects.is_empty() {
         String::new()

@@ -24,7 +24,7 @@ use idem_core::{
 };
 use tokio::time::Instant;
 
-use crate::{Case, ConsoleStore, Refused, text::flag::Audience};
+use crate::{CaseFile, ConsoleStore, Refused, text::flag::Audience};
 
 /// How many places of operations are remembered.
 const SEEN: usize = 100_000;
@@ -83,14 +83,14 @@ impl Desk {
         &*self.store
     }
 
-    pub(crate) async fn cases(&self, records: Vec<Record>) -> Result<Vec<Case>, Refused> {
+    pub(crate) async fn cases(&self, records: Vec<Record>) -> Result<Vec<CaseFile>, Refused> {
         let (_, now) = self.store.place().await?;
         Ok(self.cases_at(now, records))
     }
 
-    pub(crate) fn cases_at(&self, now: SystemTime, records: Vec<Record>) -> Vec<Case> {
+    pub(crate) fn cases_at(&self, now: SystemTime, records: Vec<Record>) -> Vec<CaseFile> {
         self.remember(records.iter().map(|record| (record.operation, record.id.clone())));
-        records.into_iter().map(|record| Case { record, now, longest_call: self.longest_call }).collect()
+        records.into_iter().map(|record| CaseFile { record, now, longest_call: self.longest_call }).collect()
     }
 
     pub(crate) fn seen(&self) -> MutexGuard<'_, HashMap<OperationId, KeyId>> {
@@ -114,7 +114,7 @@ impl Desk {
     }
 
     /// Returns the decisions about this operation, the oldest first. Some may only note a stop or a retry.
-    pub(crate) async fn decisions(&self, case: &Case) -> Result<Vec<LoggedDecision>, Refused> {
+    pub(crate) async fn decisions(&self, case: &CaseFile) -> Result<Vec<LoggedDecision>, Refused> {
         let mut decisions = self.store.records().decisions(&case.record.id).await?;
         // The key may have had other operations.
         decisions.retain(|it| it.operation == case.record.operation);

@@ -22,7 +22,7 @@ pub use summary::IncidentSummary;
 pub(crate) use trouble::Trouble;
 
 use crate::{
-    Case, Desk, Refused,
+    CaseFile, Desk, Refused,
     desk::{STUCK, hidden_rows::HiddenRows, store::optional},
     jobs::JobState,
     lists::retries::Retries,
@@ -189,7 +189,7 @@ impl Desk {
         &self,
         id: &str,
         skipped: usize,
-    ) -> Result<Option<(Incident, Vec<Case>)>, Refused> {
+    ) -> Result<Option<(Incident, Vec<CaseFile>)>, Refused> {
         let (_, now) = self.store.place().await?;
         let mut groups = Groups::default();
         groups.add_operations(self, &self.store.records().stuck(STUCK).await?, now).await;

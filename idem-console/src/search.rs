@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use crate::{
-    Case, Desk, Refused,
+    CaseFile, Desk, Refused,
     desk::{PATIENCE, STUCK, store::optional},
 };
 use gap::Gap;
@@ -135,7 +135,7 @@ impl Desk {
     ///
     /// # Errors
     /// `Decision` if the text has more than 100,000 bytes. `Store`.
-    pub async fn find(&self, text: &str) -> Result<Vec<Case>, Refused> {
+    pub async fn find(&self, text: &str) -> Result<Vec<CaseFile>, Refused> {
         if text.len() > TEXT {
             return Err(Refused::Decision(format!(
                 "the text has {} bytes: give at most {TEXT}, such as the lines of one request",
@@ -158,7 +158,10 @@ impl Desk {
     }
 
     /// Finds those of these operations that still have their record.
-    pub(crate) async fn with_operations(&self, operations: Vec<OperationId>) -> Result<Vec<Case>, Refused> {
+    pub(crate) async fn with_operations(
+        &self,
+        operations: Vec<OperationId>,
+    ) -> Result<Vec<CaseFile>, Refused> {
         let sought = Sought { names: Vec::new(), operations, keys: Vec::new(), is_one: false };
         self.cases(self.find_sought(sought).await?).await
     }
@@ -202,7 +205,7 @@ impl Desk {
 
     /// A search by content passes over the records that it cannot open, and no store counts them. So this
     /// looks for one among the matches and among the newest records.
-    async fn gap_of_sealed(&self, matches: &[Case]) -> Option<Gap> {
+    async fn gap_of_sealed(&self, matches: &[CaseFile]) -> Option<Gap> {
         let is_sealed = |record: &Record| !record.sealed().is_empty();
         if matches.iter().any(|case| is_sealed(&case.record)) {
             return Some(Gap::Sealed);
@@ -219,7 +222,7 @@ impl Desk {
     ///
     /// # Errors
     /// `NotFound`. `Decision` if there are several. `Store`.
-    pub async fn find_one(&self, text: &str) -> Result<Case, Refused> {
+    pub async fn find_one(&self, text: &str) -> Result<CaseFile, Refused> {
         let mut found = self.find(text).await?;
         let operations: Vec<_> = found.iter().map(|case| case.record.operation.to_string()).collect();
         match (found.pop(), found.len()) {
@@ -233,7 +236,7 @@ impl Desk {
     }
 
     /// Finds other records of the same request within a day: the client may have generated a new key for a retry.
-    pub(crate) async fn twins(&self, case: &Case) -> Option<Vec<Case>> {
+    pub(crate) async fn twins(&self, case: &CaseFile) -> Option<Vec<CaseFile>> {
         let mut same = self.search_briefly(&Wanted::SameRequest(&case.record)).await?;
         same.retain(|record| record.id != case.record.id && !record.is_tombstone());
         Some(self.cases_at(case.now, same))
@@ -251,7 +254,7 @@ impl Desk {
     }
 
     /// Looks for twins only as far as one page of a list reaches. The flag says whether that was all.
-    pub(crate) async fn near_twins(&self, case: &Case) -> Result<(Vec<Case>, bool), Refused> {
+    pub(crate) async fn near_twins(&self, case: &CaseFile) -> Result<(Vec<CaseFile>, bool), Refused> {
         let (record, day, mut filter) = (&case.record, Duration::from_hours(24), Filter::default());
         if record.is_tombstone() {
             return Ok((Vec::new(), true));

@@ -1,6 +1,5 @@
-//! The catalogue of all statements about keys, messages and events. Callers name a [`Statement`]. The
-//! statements of batches begin with `GroupOf`: `Seeks` are claims and reads, `Marks` are checkpoints, and
-//! `Ends` are completions. `Look` reads the outcome that a claim would get, `Take` takes an operation over,
+//! The catalogue of all statements about keys, messages and events. Callers name a [`Statement`].
+//! `Look` reads the outcome that a claim would get, also in `BatchOfClaims`. `Take` takes an operation over,
 //! `Wipe` replaces an expired record, `Entomb` writes tombstones, and `Place` reads the name and the time of
 //! the database.
 //!
@@ -70,7 +69,7 @@ macro_rules! statements {
 }
 
 statements! {
-    GroupOfSeeks GroupOfMarks GroupOfEnds GroupOfWriteSets Sharable
+    BatchOfClaims BatchOfCheckpoints BatchOfCompletions BatchOfWriteSets Sharable
     Claim Look Take Wipe Reissue Renew Checkpoint Complete Release Fence
     FastCheckpoint FastComplete FastFence
     Resolve Decisions Sweep Flag Stuck Find
@@ -95,7 +94,7 @@ impl Statement {
     pub(crate) fn has_on_conflict(self) -> bool {
         matches!(
             self,
-            Self::GroupOfSeeks
+            Self::BatchOfClaims
                 | Self::Claim
                 | Self::Cancel
                 | Self::ImportRecords
@@ -122,7 +121,7 @@ impl Statement {
 
 #[cfg(feature = "__test")]
 impl Statement {
-    /// The name in tests, such as `group_of_ends`.
+    /// The name in tests, such as `batch_of_completions`.
     pub(crate) fn name(self) -> String {
         let words = format!("{self:?}").chars().fold(String::new(), |mut words, letter| {
             words.extend(letter.is_uppercase().then_some('_').into_iter().chain(letter.to_lowercase()));

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use idem_console::{Case, Condition};
+use idem_console::{CaseFile, Condition};
 
 use crate::{
     facts::{Facts, Key, Row, Told},
@@ -276,10 +276,10 @@ impl Judge {
         rows: &[Row],
         key: Key,
         state: &str,
-        shown: Option<&Case>,
+        shown: Option<&CaseFile>,
     ) {
-        let condition = shown.map(Case::condition);
-        let words = shown.map_or("unknown", Case::words);
+        let condition = shown.map(CaseFile::condition);
+        let words = shown.map_or("unknown", CaseFile::words);
         let mut verdicts = Verdicts::new();
         let is_any = Deeds::of(facts, rows, key).belie_not_done(self.story.purchases[key.purchase].entry);
         let symptom = match (state, condition) {

@@ -4,7 +4,7 @@ use idem::{
     admin::{self, Decided, Stuck, copy},
     encryption::{Keyring, usage},
 };
-use idem_console::{Case, Choice, Condition, Desk, Refused};
+use idem_console::{CaseFile, Choice, Condition, Desk, Refused};
 
 use crate::{
     database::{Store, on_either},
@@ -109,7 +109,7 @@ impl World<'_> {
     }
 
     /// What `idem show` finds.
-    pub(crate) fn show(&self, key: Key) -> Option<Case> {
+    pub(crate) fn show(&self, key: Key) -> Option<CaseFile> {
         match self.lab.runtime.block_on(self.desk().find_one(&self.story.id(key).name())) {
             Err(Refused::NotFound(_)) => None,
             found => Some(found.unwrap()),
@@ -178,7 +178,7 @@ impl World<'_> {
     }
 
     /// Settles the open effects by the provider's ledger. If none is open, books the order by hand.
-    async fn decide_on(&self, desk: &Desk, case: &Case, key: Key) -> Result<(), Refused> {
+    async fn decide_on(&self, desk: &Desk, case: &CaseFile, key: Key) -> Result<(), Refused> {
         let find = |reference: &str| {
             self.outside.facts().provider.find(|request| request.reference == reference).map(str::to_owned)
         };

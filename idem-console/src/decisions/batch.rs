@@ -9,7 +9,7 @@ use idem_core::{
 };
 
 use crate::{
-    Case, Desk, Refused, Ruling,
+    CaseFile, Desk, Refused, Ruling,
     decisions::{problem::Problem, result_shape::Known, ruling::HANDLER_DID_NOTHING},
     lists::operations::Line,
     refused::refused,
@@ -26,7 +26,7 @@ pub(crate) struct Excerpt {
 
 /// The findings of a person about one operation.
 pub(crate) struct Findings {
-    pub(crate) case: Case,
+    pub(crate) case: CaseFile,
     /// Each effect, and its result if it happened.
     pub(crate) effects: Vec<(String, Option<String>)>,
     /// Where they come from, such as `row 12`. It is added to the reason.
@@ -42,7 +42,7 @@ pub(crate) struct Findings {
 #[expect(missing_docs, reason = "as in `Findings`")]
 #[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct Proposal {
-    pub case: Case,
+    pub case: CaseFile,
     pub ruling: Ruling,
     pub source: String,
     pub cells: Vec<String>,
@@ -125,7 +125,12 @@ impl Desk {
 
     /// A list also has the records that `find` refuses: damaged ones, and plain ones under a strict keyring.
     /// Nobody has looked at each of many records, so those are not decided.
-    async fn decide_if_intact(&self, case: &Case, ruling: &Ruling, decided: &Decided) -> Result<(), Refused> {
+    async fn decide_if_intact(
+        &self,
+        case: &CaseFile,
+        ruling: &Ruling,
+        decided: &Decided,
+    ) -> Result<(), Refused> {
         match self.store.records().find(&case.record.id).await {
             Err(error) if error.kind() == StoreErrorKind::Corrupt => refused(error.to_string()),
             Err(error) => Err(error.into()),
@@ -176,11 +181,11 @@ impl Proposal {
 }
 
 /// Names an operation with its reference or route too, for a person who has to look at it again.
-pub(crate) fn titled(case: &Case, source: &str) -> String {
+pub(crate) fn titled(case: &CaseFile, source: &str) -> String {
     let title = Line::of(case).title().replace(char::is_control, " ");
     format!("{} ({source}{}{title})", case.name(), if source.is_empty() { "" } else { ", " })
 }
 
-pub(crate) fn named(case: &Case, source: &str) -> String {
+pub(crate) fn named(case: &CaseFile, source: &str) -> String {
     if source.is_empty() { case.name() } else { format!("{} ({source})", case.name()) }
 }

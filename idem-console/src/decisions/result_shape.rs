@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::text::flag::{Audience, Flag};
 use crate::{
-    Case, Desk, Refused,
+    CaseFile, Desk, Refused,
     desk::{
         PATIENCE,
         case::{is_code, shape},
@@ -33,7 +33,7 @@ impl Desk {
     /// The last results that calls of an effect returned in the same route, if they can be read in time.
     pub(crate) async fn last_results(
         &self,
-        case: &Case,
+        case: &CaseFile,
         effect: &str,
         known: &mut Known,
     ) -> Option<Vec<Value>> {
@@ -49,7 +49,7 @@ impl Desk {
         known.get(&kind)?.clone()
     }
 
-    async fn search_results(&self, case: &Case, effect: &str) -> Option<Vec<Value>> {
+    async fn search_results(&self, case: &CaseFile, effect: &str) -> Option<Vec<Value>> {
         let (wanted, mut results) = (Wanted::With { effect, like: &case.record }, Vec::new());
         let mut records = self.search_briefly(&wanted).await?;
         if records.len() == wanted.limit() as usize {
@@ -81,7 +81,7 @@ impl Desk {
 }
 
 /// The results of the other items of a batch: effects of this operation whose names have the same first word.
-fn siblings(case: &Case, effect: &str) -> Vec<Value> {
+fn siblings(case: &CaseFile, effect: &str) -> Vec<Value> {
     let first_word = |name: &str| name.split(|it: char| !it.is_alphabetic()).next().map(str::to_owned);
     let (notes, word) = (Notes::of(&case.record), first_word(effect));
     let recorded = Recorded::of(&case.record).unwrap_or_default().into_iter();

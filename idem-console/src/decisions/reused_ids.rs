@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use idem_core::admin::Recorded;
 
 use crate::{
-    Case, Ruling,
+    CaseFile, Ruling,
     text::{
         escape::label,
         provider_ids::{ids_in, values_in},
@@ -17,7 +17,7 @@ const SHORTEST: usize = 4;
 
 /// A call that is about to get a result with ids.
 struct Given<'a> {
-    case: &'a Case,
+    case: &'a CaseFile,
     effect: &'a str,
     ids: Vec<String>,
     /// The first other call that has all these ids.
@@ -32,7 +32,7 @@ pub(super) struct ReusedIds<'a> {
 
 impl<'a> ReusedIds<'a> {
     /// Compares the results of these rulings with each other.
-    pub(super) fn among(rulings: &[(&'a Case, &'a Ruling)]) -> Self {
+    pub(super) fn among(rulings: &[(&'a CaseFile, &'a Ruling)]) -> Self {
         let mut reused = Self::default();
         for (case, ruling) in rulings {
             for (effect, result) in &ruling.results {
@@ -49,7 +49,7 @@ impl<'a> ReusedIds<'a> {
     }
 
     /// Compares them with the results of another operation. Within one, a capture returns the id of its payment.
-    pub(super) fn compare(&mut self, other: &Case) {
+    pub(super) fn compare(&mut self, other: &CaseFile) {
         if self.calls.is_empty() {
             return;
         }

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::text::flag::Flag;
 use crate::{
-    Case, Choice, Condition, Desk, Refused,
+    CaseFile, Choice, Condition, Desk, Refused,
     decisions::result_shape::{Known, caveat, describe, is_like, is_scalar, value},
     desk::case::HANDLER,
     refused::refused,
@@ -74,7 +74,7 @@ impl fmt::Debug for Ruling {
 }
 
 /// Says who may continue the operation after a finding.
-fn next_caller(case: &Case) -> &'static str {
+fn next_caller(case: &CaseFile) -> &'static str {
     let has_worker = case.record.request.is_some() && !case.is_held();
     match (has_worker, case.is_job()) {
         (true, true) => "worker or the next run",
@@ -85,12 +85,12 @@ fn next_caller(case: &Case) -> &'static str {
 }
 
 /// The last sentence of a finding.
-pub(crate) fn resumes(case: &Case) -> String {
+pub(crate) fn resumes(case: &CaseFile) -> String {
     format!(". The {} resumes from there", next_caller(case))
 }
 
 /// Says why an operation in doubt has no effect to settle.
-fn unsettled(case: &Case) -> String {
+fn unsettled(case: &CaseFile) -> String {
     let name = case.name();
     if case.effects().is_empty() {
         format!("the effects of {name} cannot be read: correct recovery_data in SQL, or give the response")
@@ -123,7 +123,7 @@ impl Desk {
     ///
     /// # Errors
     /// As for [`find_one`](Self::find_one). `Decision` if it has changed.
-    pub async fn as_seen(&self, operation: &str, version: &str) -> Result<Case, Refused> {
+    pub async fn as_seen(&self, operation: &str, version: &str) -> Result<CaseFile, Refused> {
         let case = self.find_one(operation).await?;
         if sanitize::bare(&sanitize::visible(version)) == case.version() {
             return Ok(case);
@@ -142,7 +142,7 @@ impl Desk {
     /// `Store`.
     pub async fn settle(
         &self,
-        case: &Case,
+        case: &CaseFile,
         findings: &[(String, Option<String>)],
         any_shape: bool,
     ) -> Result<Ruling, Refused> {
@@ -156,7 +156,7 @@ impl Desk {
     /// As for [`settle`](Self::settle). `Decision` also if no named effect is said not to have happened.
     pub async fn settle_with_new_keys(
         &self,
-        case: &Case,
+        case: &CaseFile,
         findings: &[(String, Option<String>)],
         any_shape: bool,
     ) -> Result<Ruling, Refused> {
@@ -169,7 +169,7 @@ impl Desk {
     /// The same for one of many operations, which share the earlier results of their routes.
     pub(crate) async fn settle_among(
         &self,
-        case: &Case,
+        case: &CaseFile,
         findings: &[(String, Option<String>)],
         any_shape: bool,
         has_new_keys: bool,
@@ -280,7 +280,7 @@ impl Desk {
     /// `Decision` if the operation has ended, or a call may still be under way.
     pub fn answer(
         &self,
-        case: &Case,
+        case: &CaseFile,
         status: u16,
         body: Vec<u8>,
         content_type: &str,
@@ -342,7 +342,7 @@ impl Desk {
     /// # Errors
     /// `Decision` if the record has changed since it was seen. `Unknown`: the decision may be written, so look again. `Store`.
     #[expect(clippy::disallowed_methods, reason = "the pause between two attempts")]
-    pub async fn decide(&self, case: &Case, ruling: &Ruling, decided: &Decided) -> Result<(), Refused> {
+    pub async fn decide(&self, case: &CaseFile, ruling: &Ruling, decided: &Decided) -> Result<(), Refused> {
         let record = &case.record;
         // At least as long as the route keeps its keys.
         let retention = record.expires_at.duration_since(record.created_at).unwrap_or(Policy::RETENTION);
@@ -381,14 +381,14 @@ impl Desk {
     }
 
     /// The last decision about this operation, if there is one and it can be read.
-    async fn last_decision(&self, case: &Case) -> Option<LoggedDecision> {
+    async fn last_decision(&self, case: &CaseFile) -> Option<LoggedDecision> {
         let decisions = self.decisions(case).await.unwrap_or_default();
         decisions.into_iter().rfind(|decision| !decision.decided.is_note())
     }
 }
 
 /// Says that a record has changed since it was seen, and by whose decision.
-fn moved(case: &Case, last: Option<LoggedDecision>) -> Refused {
+fn moved(case: &CaseFile, last: Option<LoggedDecision>) -> Refused {
     let by = last.map_or_else(String::new, |last| {
         format!(" The last decision is by {}: {}", last.decided.by(), last.decided.reason())
     });
@@ -399,7 +399,7 @@ fn moved(case: &Case, last: Option<LoggedDecision>) -> Refused {
 }
 
 /// Says why no decision is needed, or why it is too early.
-fn not_now(case: &Case) -> Refused {
+fn not_now(case: &CaseFile) -> Refused {
     Refused::Decision(match case.choice() {
         Choice::TooEarly(early) => format!(
             "a call of {} may still be under way: look again in {}, then decide",

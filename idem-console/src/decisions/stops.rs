@@ -9,13 +9,13 @@ use serde::Serialize;
 use tokio::time::timeout;
 use tracing::warn;
 
-use crate::{Case, Condition, Desk, Refused, desk::PATIENCE, jobs::Uncovered};
+use crate::{CaseFile, Condition, Desk, Refused, desk::PATIENCE, jobs::Uncovered};
 
 /// Orders that have passed their checks, and are not written yet.
 #[derive(Debug, Default)]
 pub struct Orders {
     stop: bool,
-    pub(crate) cases: Vec<Case>,
+    pub(crate) cases: Vec<CaseFile>,
     skipped: usize,
     without_request: usize,
     /// Stopped after a person had seen the list.
@@ -47,7 +47,7 @@ impl Orders {
     ///
     /// # Errors
     /// `Decision` if it has ended, runs, has no stored request, or is sealed.
-    pub fn for_one(case: Case, stop: bool) -> Result<Self, Refused> {
+    pub fn for_one(case: CaseFile, stop: bool) -> Result<Self, Refused> {
         let why = match case.condition() {
             Condition::Completed | Condition::Free => {
                 format!("has ended, so no worker runs it{}", case.hint_of_queue())
@@ -112,7 +112,7 @@ impl Orders {
     }
 
     /// Returns the operation, if it is the only one and a job.
-    pub fn only_job(&self) -> Option<&Case> {
+    pub fn only_job(&self) -> Option<&CaseFile> {
         self.cases.first().filter(|case| self.cases.len() == 1 && case.is_job())
     }
 
@@ -133,7 +133,7 @@ impl Orders {
 
     /// Says what the orders mean.
     pub fn words(&self) -> &'static str {
-        if self.stop && (self.waiting_jobs.count > 0 || self.cases.iter().any(Case::is_job)) {
+        if self.stop && (self.waiting_jobs.count > 0 || self.cases.iter().any(CaseFile::is_job)) {
             "A stop only holds back the worker and the relay. The next scheduled run of the job, or a message \
              that a broker delivers again, still does the work and pays. End a job before you pay it by hand. \
              `idem show` has the line that ends a stopped job"

@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::{PATIENCE, store::optional};
-use crate::{Case, Desk};
+use crate::{CaseFile, Desk};
 
 /// How much of what was wanted a search has seen.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ impl Desk {
         &self,
         before: SystemTime,
         now: SystemTime,
-        mut visit: impl FnMut(Case) + Send,
+        mut visit: impl FnMut(CaseFile) + Send,
     ) -> Coverage {
         let deadline = Instant::now() + PATIENCE;
         let mut filter = Filter::default();
@@ -44,7 +44,7 @@ impl Desk {
                 }
             };
             for record in page.records {
-                visit(Case { record, now, longest_call: self.longest_call });
+                visit(CaseFile { record, now, longest_call: self.longest_call });
             }
             let Some(next) = page.next else { return Coverage::Whole };
             filter.before = next;

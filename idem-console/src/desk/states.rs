@@ -1,6 +1,6 @@
 //! The one name that people see for each state, and the sentence that explains it. The manual has the same.
 
-use super::case::{Case, Condition};
+use super::case::{CaseFile, Condition};
 
 pub(crate) const ABANDONED: &str = "abandoned";
 
@@ -35,7 +35,7 @@ impl Condition {
     }
 }
 
-impl Case {
+impl CaseFile {
     /// The name of its state on pages and in the command's text.
     pub(crate) fn state_name(&self) -> &'static str {
         let is_abandoned = self.condition() == Condition::Abandoned && !self.is_blocked();

@@ -5,7 +5,7 @@ use idem_core::{
     store::State,
 };
 
-use super::case::{Case, HANDLER, both_forms};
+use super::case::{CaseFile, HANDLER, both_forms};
 use crate::text::escape::label;
 
 /// A call that may have happened, in an operation that has a response. Nobody can decide it any more.
@@ -26,7 +26,7 @@ impl std::fmt::Debug for UnsettledCall {
     }
 }
 
-impl Case {
+impl CaseFile {
     /// Returns the calls that were open when a person or a reconciliation gave the response.
     ///
     /// A run that ends by itself can leave one too, for a whole handler or a deferred result, but it knew the

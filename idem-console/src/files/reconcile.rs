@@ -31,7 +31,7 @@ use std::{
 };
 
 use crate::{
-    Case, Desk, Refused,
+    CaseFile, Desk, Refused,
     decisions::{
         batch::{Proposal, named},
         problem::Problem,
@@ -67,7 +67,7 @@ type Progress<'a> = &'a mut (dyn FnMut(usize) + Send);
 /// A file whose column of keys is known, and the operations with which it is compared.
 #[derive(Clone, Copy)]
 struct File<'a> {
-    cases: &'a [Case],
+    cases: &'a [CaseFile],
     calls: &'a Calls<'a>,
     columns: &'a Columns<'a>,
     reading: &'a Reading,
@@ -117,7 +117,7 @@ impl Desk {
         }
         // With nothing to settle, the operations that were passed over explain why no row has a match.
         let is_explained = plan.has_matches && cases.is_empty();
-        let is_absent = |_: &&str| !cases.iter().flat_map(Case::open).any(|it| calls.is_chosen(&it));
+        let is_absent = |_: &&str| !cases.iter().flat_map(CaseFile::open).any(|it| calls.is_chosen(&it));
         if let Some(absent) = calls.chosen_effect().filter(is_absent) {
             plan.problems.push(Problem::General(absent_effect(&label(absent), &plan.effects)));
             return Ok(plan);

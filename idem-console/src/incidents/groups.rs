@@ -18,7 +18,7 @@ use super::{
     trouble::Trouble,
 };
 use crate::{
-    Case, Desk,
+    CaseFile, Desk,
     desk::{PATIENCE, job_names::JobNames},
     lists::operations::reference,
     text::{
@@ -45,7 +45,7 @@ pub(super) struct Groups {
     /// The abandoned operations of which it is unknown whether they have failed.
     pub(super) unchecked: usize,
     /// The first half-done operations, each with the state and the id of its incident.
-    half_done: Vec<(Trouble, String, Case)>,
+    half_done: Vec<(Trouble, String, CaseFile)>,
 }
 
 impl Groups {
@@ -83,7 +83,7 @@ impl Groups {
     }
 
     /// `case` is missing if the record was not read.
-    fn add_operation(&mut self, stuck: &Stuck, case: Option<Case>, now: SystemTime) {
+    fn add_operation(&mut self, stuck: &Stuck, case: Option<CaseFile>, now: SystemTime) {
         let state = Trouble::of(stuck);
         let reason = case.as_ref().map_or(Reason::NotRead, |case| Reason::of(state, case));
         // A kill or a deploy leaves no failure, and the worker finishes such an operation soon.

@@ -10,7 +10,7 @@ use idem_core::{admin::Notes, store::OperationId};
 
 use super::trouble::Trouble;
 use crate::{
-    Case,
+    CaseFile,
     desk::case::failure,
     text::{
         error_pattern::Pattern,
@@ -90,7 +90,7 @@ impl Work {
 }
 
 impl Tally {
-    pub(super) fn of(case: &Case) -> Self {
+    pub(super) fn of(case: &CaseFile) -> Self {
         let open = case.open();
         let effects: Vec<_> = case.effects().into_iter().rev().map(|it| it.name).collect();
         Self {
@@ -126,7 +126,7 @@ pub(super) fn add_names(names: &mut Vec<String>, more: impl IntoIterator<Item = 
 }
 
 impl Reason {
-    pub(super) fn of(state: Trouble, case: &Case) -> Self {
+    pub(super) fn of(state: Trouble, case: &CaseFile) -> Self {
         if case.is_sealed("journal") {
             return Self::Encrypted;
         }

@@ -12,7 +12,7 @@ use super::{
     search::{BYTES, JobSearch, Progress},
 };
 use crate::{
-    Case, Desk, Refused,
+    CaseFile, Desk, Refused,
     desk::{job_names::job_of_record, search_result::Found, store::optional},
     search::{gap::Gap, terms::whole},
     text::{sanitize::bare, stored_error::job_of_topic},
@@ -43,7 +43,7 @@ impl JobLine {
     /// Finds the queued jobs that belong beside the operations of a search, also by one part of their key. If
     /// the text names an operation, only the message of a failed job is looked for. A failure hides no
     /// operation, and becomes a warning.
-    pub async fn beside(desk: &Desk, text: &str, cases: &[Case]) -> Found<Self, Gap> {
+    pub async fn beside(desk: &Desk, text: &str, cases: &[CaseFile]) -> Found<Self, Gap> {
         if text.trim().contains('\n') {
             return Found::default();
         }
@@ -70,7 +70,7 @@ impl JobLine {
 impl<W> Found<JobLine, W> {
     /// Returns the state of an operation for people. The key of a job is free between two tries, so only its
     /// message tells that the job goes on.
-    pub fn state_of(&self, case: &Case) -> &'static str {
+    pub fn state_of(&self, case: &CaseFile) -> &'static str {
         let queued = self.items.iter().find(|line| line.name == Some(case.name()));
         queued.filter(|_| case.is_failed_job()).map_or(case.state_name(), |line| line.words)
     }
@@ -92,7 +92,7 @@ impl Desk {
         self.first_lines(found, now, reveal).await
     }
 
-    async fn queued_job_of(&self, case: &Case) -> Result<Found<JobLine, Gap>, Refused> {
+    async fn queued_job_of(&self, case: &CaseFile) -> Result<Found<JobLine, Gap>, Refused> {
         let id = &case.record.id;
         let mut search = JobSearch::exact(&id.name());
         search.read_first(self, job_of_record(id), case.now).await?;

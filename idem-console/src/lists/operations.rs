@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    Case, Condition, Desk, Refused, Summary,
+    CaseFile, Condition, Desk, Refused, Summary,
     desk::states::ABANDONED,
     text::{escape::route_words, format::clipped, stored_error::for_people, time::Time},
 };
@@ -161,14 +161,14 @@ pub(super) fn cursor_text((time, operation): (SystemTime, OperationId)) -> Strin
 }
 
 /// The reference of the first open effect, or else the last reference.
-pub(crate) fn reference(case: &Case) -> Option<String> {
+pub(crate) fn reference(case: &CaseFile) -> Option<String> {
     let (notes, effects) = (Notes::of(&case.record), case.effects());
     let open = effects.iter().filter(|effect| effect.result.is_none());
     open.chain(effects.iter().rev()).find_map(|effect| notes.reference(&effect.name)).map(ToOwned::to_owned)
 }
 
 /// The references of its effects, and of the calls that were found not done.
-pub(crate) fn references(case: &Case) -> Vec<String> {
+pub(crate) fn references(case: &CaseFile) -> Vec<String> {
     let notes = Notes::of(&case.record);
     let effects = case.effects().into_iter().map(|effect| effect.name).chain(notes.findings());
     effects.filter_map(|effect| notes.reference(&effect).map(ToOwned::to_owned)).collect()
@@ -181,7 +181,7 @@ pub(super) fn of_next_call(record: &Record) -> Option<String> {
 }
 
 /// The last failure of an operation that waits, or else the reason of its stop.
-fn cause(case: &Case) -> Option<String> {
+fn cause(case: &CaseFile) -> Option<String> {
     if !case.record.is_stuck(case.now) {
         return None;
     }
@@ -193,7 +193,7 @@ fn cause(case: &Case) -> Option<String> {
 
 impl Line {
     /// Makes the line of an operation.
-    pub fn of(case: &Case) -> Self {
+    pub fn of(case: &CaseFile) -> Self {
         let reference = reference(case);
         let of_unsettled_call = case.unsettled_calls(false).into_iter().find_map(|it| it.reference);
         Self {

@@ -12,7 +12,7 @@ use idem_core::{
 };
 use tracing::warn;
 
-use crate::{Case, Desk, Refused, desk::STUCK};
+use crate::{CaseFile, Desk, Refused, desk::STUCK};
 
 /// A page of a list costs about as much as the reads of so many single records.
 const READS_PER_PAGE: usize = 50;
@@ -24,7 +24,7 @@ impl Desk {
         &self,
         is_wanted: impl Fn(&Stuck) -> bool + Send,
         limit: usize,
-    ) -> Result<(Vec<Case>, usize), Refused> {
+    ) -> Result<(Vec<CaseFile>, usize), Refused> {
         self.waiting_after(is_wanted, 0, limit).await
     }
 
@@ -34,7 +34,7 @@ impl Desk {
         is_wanted: impl Fn(&Stuck) -> bool + Send,
         skipped: usize,
         limit: usize,
-    ) -> Result<(Vec<Case>, usize), Refused> {
+    ) -> Result<(Vec<CaseFile>, usize), Refused> {
         let mut stuck = self.store.records().stuck(STUCK).await?;
         stuck.retain(is_wanted);
         let wanted = stuck.len();

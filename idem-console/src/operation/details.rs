@@ -4,7 +4,7 @@ use idem_core::{admin::Doubt, store::State};
 use serde::Serialize;
 
 use crate::{
-    Case, Desk, Refused, Summary, desk::case::both_forms, operation::timeline::Event, shape_of, utc,
+    CaseFile, Desk, Refused, Summary, desk::case::both_forms, operation::timeline::Event, shape_of, utc,
 };
 
 /// Everything that a person can see of one operation. The names of the fields in JSON are stable.
@@ -52,14 +52,14 @@ impl Desk {
     ///
     /// # Errors
     /// `Store`.
-    pub async fn details(&self, case: &Case, reveal: bool) -> Result<Details, Refused> {
+    pub async fn details(&self, case: &CaseFile, reveal: bool) -> Result<Details, Refused> {
         let (events, twins) = (self.timeline(case).await?, self.twins(case).await.unwrap_or_default());
         Ok(Details::of(case, reveal, &events, &twins))
     }
 }
 
 impl Details {
-    pub(crate) fn of(case: &Case, reveal: bool, events: &[Event], twins: &[Case]) -> Self {
+    pub(crate) fn of(case: &CaseFile, reveal: bool, events: &[Event], twins: &[CaseFile]) -> Self {
         let doubt = Doubt::of(&case.record).ok().filter(|_| case.decide_from() <= case.now);
         let effects = case.effects().into_iter().map(|effect| Effect {
             provider_key: doubt
@@ -73,14 +73,14 @@ impl Details {
             summary: case.summary(),
             effects: effects.collect(),
             events: events.iter().map(|event| (utc(&event.at), event.text.clone())).collect(),
-            same_request: twins.iter().map(Case::summary).collect(),
+            same_request: twins.iter().map(CaseFile::summary).collect(),
             revealed: reveal.then(|| Secrets::of(case)),
         }
     }
 }
 
 impl Secrets {
-    fn of(case: &Case) -> Self {
+    fn of(case: &CaseFile) -> Self {
         let record = &case.record;
         let text = |body: &[u8]| String::from_utf8_lossy(body).replace(char::is_control, " ");
         let content =

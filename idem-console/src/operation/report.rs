@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::request::RequestLines;
 use crate::{
-    Case, Desk, Details, Effect, Refused,
+    CaseFile, Desk, Details, Effect, Refused,
     decisions::result_shape::{Known, describe},
     desk::case::{both_forms, failure},
     desk::unsettled::UnsettledCall,
@@ -24,7 +24,7 @@ const ENDS: usize = 5;
 /// The [`Details`] of an operation, with the notes in its record. The names of the fields in JSON are stable.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
-pub struct Report {
+pub struct CaseReport {
     /// The details.
     #[serde(flatten)]
     pub details: Details,
@@ -85,7 +85,7 @@ impl Desk {
     ///
     /// # Errors
     /// `Store`.
-    pub async fn report(&self, case: &Case, reveal: bool) -> Result<Report, Refused> {
+    pub async fn report(&self, case: &CaseFile, reveal: bool) -> Result<CaseReport, Refused> {
         let events = self.timeline(case).await?;
         let twins = self.twins(case).await.unwrap_or_default();
         Ok(self.report_of(case, reveal, &events, &twins).await)
@@ -93,11 +93,11 @@ impl Desk {
 
     pub(crate) async fn report_of(
         &self,
-        case: &Case,
+        case: &CaseFile,
         reveal: bool,
         events: &[Event],
-        twins: &[Case],
-    ) -> Report {
+        twins: &[CaseFile],
+    ) -> CaseReport {
         let details = Details::of(case, reveal, events, twins);
         let recorded = Notes::of(&case.record);
         let (mut notes, mut searches) = (Vec::new(), SEARCHED);
@@ -120,7 +120,7 @@ impl Desk {
                 expected_shape: known.filter(|known| !known.is_empty()).map(|known| describe(&known)),
             });
         }
-        Report {
+        CaseReport {
             details,
             blocked: case.is_blocked(),
             stopped: case.is_stopped(),
@@ -143,7 +143,7 @@ impl Desk {
 pub const BLOCKED_ADVICE: &str = "Remove the cause of its last failure, in the handler or at the provider. A retry \
     with the same key then resumes it.";
 
-impl Report {
+impl CaseReport {
     /// Returns the effects with their notes. Without `all`, a list of more than 20 is cut down to the first
     /// five, the last five, and those that are open or have a finding.
     pub fn effects(&self, all: bool) -> Vec<(&Effect, &Note)> {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::Case;
+use crate::CaseFile;
 
 /// The method with the address, each header, and the body.
 #[derive(Clone)]
@@ -10,7 +10,7 @@ pub struct RequestLines(pub Vec<String>);
 
 impl RequestLines {
     /// Returns `None` for the input of a job, for a sealed request, and for any other encoding.
-    pub(super) fn of(case: &Case) -> Option<Self> {
+    pub(super) fn of(case: &CaseFile) -> Option<Self> {
         let mut rest = case.record.request.as_ref()?.data().strip_prefix(&[1])?;
         let mut lines = vec![format!("{} {}", take_text(&mut rest)?, take_text(&mut rest)?)];
         for _ in 0..take_number(&mut rest)? {

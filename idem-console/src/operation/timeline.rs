@@ -3,12 +3,12 @@
 use std::{slice, time::SystemTime};
 
 use idem_core::{
-    admin::{LogEntry, LogFilter, Notes, copy::StoredMessage},
+    admin::{Decision, LogEntry, LogFilter, Notes, copy::StoredMessage},
     store::__private::PointName,
 };
 
 use crate::{
-    Case, Condition, Desk, Refused,
+    CaseFile, Condition, Desk, Refused,
     desk::{job_names::JobNames, store::optional},
     jobs::JobState,
     lists::log,
@@ -47,8 +47,7 @@ impl Event {
     fn of(entry: &LogEntry) -> Self {
         let (by, (words, reason)) = (entry.decided.by(), log::words(entry));
         let text = format!("{} by {by}: {}", entry.action.replace('_', " "), entry.decided.reason());
-        let is_decision =
-            ["completed", "not_done", "resumed"].contains(&&*entry.action) && !entry.decided.is_note();
+        let is_decision = Decision::parse_name(&entry.action).is_some() && !entry.decided.is_note();
         Self { is_decision, ..Self::new(entry.place().0, &text).worded(&format!("{by} {words}: {reason}")) }
     }
 
@@ -59,7 +58,7 @@ impl Event {
 
 impl Desk {
     /// Effects are no events, because a record keeps their order but not their times.
-    pub(crate) async fn timeline(&self, case: &Case) -> Result<Vec<Event>, Refused> {
+    pub(crate) async fn timeline(&self, case: &CaseFile) -> Result<Vec<Event>, Refused> {
         let record = &case.record;
         let decisions = self.decisions(case).await?;
         let messages = optional(self.store.messages_of(record.operation).await)?.unwrap_or_default();

@@ -10,7 +10,7 @@ use super::{
     terms::{readings, values},
 };
 use crate::{
-    Case, Desk, Refused,
+    CaseFile, Desk, Refused,
     desk::{PATIENCE, search_result::Found},
     lists::operations::{Line, Query},
 };
@@ -28,7 +28,7 @@ pub const JOBS_APART: &str = "Jobs, such as renewals, belong to no account. Sear
 impl Found<Line, Gap> {
     /// Returns the newest operations of the first account whose scope is this text, or a value in this line of a
     /// log, unless the text names one of these operations. A failure hides no other match, and becomes a warning.
-    pub async fn of_account(desk: &Desk, text: &str, cases: &[Case]) -> Self {
+    pub async fn of_account(desk: &Desk, text: &str, cases: &[CaseFile]) -> Self {
         let text = text.trim();
         let is_other = text.contains('\n')
             || text.starts_with(Scope::JOB_PREFIX)

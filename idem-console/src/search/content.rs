@@ -16,7 +16,7 @@ use super::{
     terms::{provider_key, readings, values, words},
 };
 use crate::{
-    Case, Desk, Refused,
+    CaseFile, Desk, Refused,
     desk::{STUCK, store::optional},
     lists::operations::references,
     text::{escape::escape_directions, sanitize::visible},
@@ -34,7 +34,7 @@ impl Desk {
         let (mentions, plain) = (Mentions::of(text), readings(text).pop().unwrap_or_default());
         let keys: Vec<_> = words(text).iter().filter_map(|word| provider_key(word)).collect();
         let values = values(text);
-        let reason = |case: &Case| {
+        let reason = |case: &CaseFile| {
             let (id, references) = (&case.record.id, references(case));
             let has_text =
                 |it: &String| has_words(&visible(it), &plain) || has_words(&escape_directions(it), &plain);
@@ -57,7 +57,7 @@ impl Desk {
             all.add(*reason, [case.clone()]);
         }
         let has_exact = all.has_exact(text) || found.has_exact(text);
-        let is_meant = |(reason, case): &(Reason, Case)| {
+        let is_meant = |(reason, case): &(Reason, CaseFile)| {
             !has_exact
                 || !matches!(reason, Reason::Key | Reason::Word | Reason::Account)
                 || all.is_exact(case, text)
@@ -104,13 +104,13 @@ impl Desk {
         Ok(values)
     }
 
-    async fn with_content(&self, text: &str) -> Result<Vec<Case>, Refused> {
+    async fn with_content(&self, text: &str) -> Result<Vec<CaseFile>, Refused> {
         let records = self.store.search(&Wanted::Content(text)).await?;
         if records.is_empty() { Ok(Vec::new()) } else { self.cases(records).await }
     }
 
     /// Provider keys are not stored, so this derives those of the newest records until one fits.
-    async fn ended_with(&self, key: Uuid) -> Result<Vec<Case>, Refused> {
+    async fn ended_with(&self, key: Uuid) -> Result<Vec<CaseFile>, Refused> {
         let mut filter = Filter::default();
         filter.limit = 500;
         for _ in 0..Wanted::WINDOW / filter.limit {

@@ -8,7 +8,7 @@ use super::{
     gap::Gap,
     terms::{provider_key, readings},
 };
-use crate::{Case, lists::operations::references, text::sanitize::visible};
+use crate::{CaseFile, lists::operations::references, text::sanitize::visible};
 
 /// What has matched, the surest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ impl Reason {
 #[expect(missing_debug_implementations, reason = "records must not reach a log")]
 pub struct Matches {
     /// The surest match first.
-    pub cases: Vec<Case>,
+    pub cases: Vec<CaseFile>,
     /// Why a match may be missing.
     pub gaps: Vec<Gap>,
     pub(crate) reasons: HashMap<OperationId, Reason>,
@@ -54,7 +54,7 @@ pub struct Matches {
 
 impl Matches {
     /// Says what has matched.
-    pub fn why(&self, case: &Case) -> &'static str {
+    pub fn why(&self, case: &CaseFile) -> &'static str {
         let reason = self.reason(case);
         Reason::ALL.iter().find(|(it, ..)| Some(*it) == reason).map_or("", |(.., words)| words)
     }
@@ -64,7 +64,7 @@ impl Matches {
         self.has(Reason::PartOfReference)
     }
 
-    pub(crate) fn reason(&self, case: &Case) -> Option<Reason> {
+    pub(crate) fn reason(&self, case: &CaseFile) -> Option<Reason> {
         self.reasons.get(&case.record.operation).copied()
     }
 
@@ -73,7 +73,7 @@ impl Matches {
     }
 
     /// An operation that is found twice keeps its surer reason.
-    pub(crate) fn add(&mut self, reason: Reason, cases: impl IntoIterator<Item = Case>) {
+    pub(crate) fn add(&mut self, reason: Reason, cases: impl IntoIterator<Item = CaseFile>) {
         for case in cases {
             let operation = case.record.operation;
             if !self.reasons.contains_key(&operation) {
@@ -92,7 +92,7 @@ impl Matches {
     }
 
     /// Returns whether the text is nothing but the name, an id, the key or a reference of this operation.
-    pub(crate) fn is_exact(&self, case: &Case, text: &str) -> bool {
+    pub(crate) fn is_exact(&self, case: &CaseFile, text: &str) -> bool {
         let (record, readings) = (&case.record, [vec![text.trim().to_owned()], readings(text)].concat());
         let is_text = |own: &str| readings.iter().any(|it| it == own);
         match self.reason(case) {

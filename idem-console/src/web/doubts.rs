@@ -18,7 +18,7 @@ use super::{
     page::{Fields, OrPage as _, Page, field, incident_is_over, page, query},
 };
 use crate::{
-    Case, Choice, Desk, Refused,
+    CaseFile, Choice, Desk, Refused,
     decisions::{
         batch::{Findings, Proposal, titled},
         result_shape::{CAVEATS, Known},
@@ -96,7 +96,7 @@ pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Quer
 }
 
 /// Returns the operations of a form that are still as they were seen, and a sentence for each of the others.
-async fn seen(desk: &Desk, fields: &Fields) -> Result<(Vec<Case>, Vec<String>), Refused> {
+async fn seen(desk: &Desk, fields: &Fields) -> Result<(Vec<CaseFile>, Vec<String>), Refused> {
     let seen = fields.iter().filter(|(name, _)| name == "seen").filter_map(|(_, it)| it.split_once('@'));
     let mut versions: HashMap<_, _> = seen.collect();
     if versions.is_empty() {
@@ -172,7 +172,7 @@ struct Call {
 pub(super) async fn findings(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     frame.may_decide()?;
     let (cases, problems) = seen(&frame.desk, &fields).await.or_page(&frame)?;
-    let calls = |case: &Case| {
+    let calls = |case: &CaseFile| {
         let notes = Notes::of(&case.record);
         let call = |effect: String| Call {
             reference: notes.reference(&effect).map(ToOwned::to_owned),

@@ -15,7 +15,7 @@ use super::{
     stops,
 };
 use crate::{
-    Case, Choice, Condition, Desk, Details, Refused, Report, Ruling,
+    CaseFile, CaseReport, Choice, Condition, Desk, Details, Refused, Ruling,
     decisions::ruling::resumes,
     desk::{job_names::job_of_record, search_result::Found},
     jobs::JobLine,
@@ -33,7 +33,7 @@ struct OperationPage<'a> {
     /// The name of its job, if it is one.
     job: Option<&'a str>,
     it: &'a Details,
-    report: &'a Report,
+    report: &'a CaseReport,
     state: &'static str,
     choice: Choice,
     events: &'a [Event],
@@ -76,7 +76,7 @@ pub(super) async fn operation(frame: Extension<Frame>, Path(id): Path<String>) -
     show(frame.0, &case, false, &Fields::new()).await
 }
 
-async fn show(frame: Frame, case: &Case, reveal: bool, typed: &Fields) -> Page {
+async fn show(frame: Frame, case: &CaseFile, reveal: bool, typed: &Fields) -> Page {
     let desk = &frame.desk;
     let (events, (twins, has_all_twins)) =
         tokio::try_join!(desk.timeline(case), desk.near_twins(case)).or_page(&frame)?;
@@ -104,7 +104,7 @@ async fn show(frame: Frame, case: &Case, reveal: bool, typed: &Fields) -> Page {
 
 /// Returns the effect that the last failure names, and its error. A stored failure begins with that name in
 /// backticks and a colon.
-fn failed_effect(report: &Report) -> Option<(&str, &str)> {
+fn failed_effect(report: &CaseReport) -> Option<(&str, &str)> {
     report.details.effects.iter().find_map(|effect| {
         let rest = report.failure.as_ref()?.strip_prefix('`')?.strip_prefix(&effect.name)?;
         Some((&*effect.name, rest.strip_prefix("`: ")?))
@@ -193,7 +193,7 @@ async fn decide(frame: Frame, id: &str, mut fields: Fields) -> Page {
     Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
 }
 
-async fn ruling(desk: &Desk, case: &Case, fields: &Fields) -> Result<Ruling, Refused> {
+async fn ruling(desk: &Desk, case: &CaseFile, fields: &Fields) -> Result<Ruling, Refused> {
     if field(fields, "kind") == Some("answer") {
         let status = field(fields, "status").unwrap_or_default();
         let status = status

@@ -4,7 +4,7 @@
 //! histories, so that one has only ids and codes, and never the text.
 //!
 //! The `Frame` is what every page gets: the person, the console's base path, and the `Desk`, which reads the
-//! store. A `Case` is one operation as it was read, and a `Line` is its row in a list.
+//! store. A `CaseFile` is one operation as it was read, and a `Line` is its row in a list.
 
 use askama::Template;
 use axum::{
@@ -20,7 +20,7 @@ use super::{
     page::{Fields, OrPage as _, Page, field, page, query},
 };
 use crate::{
-    Case,
+    CaseFile,
     desk::search_result::Found,
     jobs::JobLine,
     lists::operations::Line,
@@ -132,7 +132,7 @@ pub(super) async fn results(Extension(frame): Extension<Frame>, Query(fields): Q
     let other_names =
         jobs.items.iter().map(JobLine::label).chain(account.items.iter().map(|it| &*it.summary.name));
     let without_case = other_names.filter(|name| found.cases.iter().all(|case| case.name() != *name)).count();
-    let line = |case: &Case| {
+    let line = |case: &CaseFile| {
         let mut line = Line::of(case);
         line.words = jobs.state_of(case);
         line.twin = case.twin_among(&found.cases);

@@ -10,7 +10,7 @@ use super::{
     Frame,
     page::{Confirm, Fields, OrPage as _, Page, field, page},
 };
-use crate::{Case, decisions::stops::Orders, desk::job_names::job_of_record, lists::operations::Line};
+use crate::{CaseFile, decisions::stops::Orders, desk::job_names::job_of_record, lists::operations::Line};
 
 /// How many operations a confirmation lists.
 const LISTED: usize = 200;
@@ -38,11 +38,11 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
     }
     .or_page(&frame)?;
     if let Some(question) = orders.question().filter(|_| field(&fields, "confirmed").is_none()) {
-        let names: Vec<_> = orders.cases.iter().map(Case::name).collect();
+        let names: Vec<_> = orders.cases.iter().map(CaseFile::name).collect();
         let mut facts = facts(&orders.cases, is_account, decided.reason());
         let question = if is_account && stop {
             facts.push(("Also", "each one that begins before you confirm".to_owned()));
-            let whose = if orders.cases.iter().all(Case::is_job) { "job" } else { "account" };
+            let whose = if orders.cases.iter().all(CaseFile::is_job) { "job" } else { "account" };
             format!("Stop all open operations of this {whose}?")
         } else {
             question
@@ -83,11 +83,11 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
 }
 
 /// Returns what a person checks before an order.
-fn facts(cases: &[Case], is_for_all: bool, reason: &str) -> Vec<(&'static str, String)> {
+fn facts(cases: &[CaseFile], is_for_all: bool, reason: &str) -> Vec<(&'static str, String)> {
     let job = cases.first().and_then(|case| job_of_record(&case.record.id));
     let whose = if is_for_all { ", for all customers" } else { "" };
     let mut facts = Vec::from_iter(job.map(|job| ("Job", format!("{job}{whose}"))));
-    let named = |case: &Case| ("Operation", format!("{} ({})", Line::of(case).title(), case.name()));
+    let named = |case: &CaseFile| ("Operation", format!("{} ({})", Line::of(case).title(), case.name()));
     facts.extend(cases.iter().take(LISTED).map(named));
     if cases.len() > LISTED {
         facts.push(("Not listed", format!("{} more", cases.len() - LISTED)));

@@ -30,7 +30,7 @@ pub(super) type Jobs = BTreeMap<String, Box<dyn Any + Send + Sync>>;
 #[derive(Clone, Debug)]
 pub struct Running {
     /// The worker and the relay, if this process runs them. A stop takes them out.
-    tasks: Arc<Mutex<Vec<worker::Running>>>,
+    tasks: Arc<Mutex<Vec<worker::RunningWorker>>>,
     /// A flag for each of the tasks.
     have_ended: Vec<Arc<AtomicBool>>,
     pub(super) engines: Vec<Engine>,
@@ -43,7 +43,7 @@ pub struct Running {
 
 impl Running {
     pub(super) fn new(
-        tasks: Vec<worker::Running>,
+        tasks: Vec<worker::RunningWorker>,
         engines: Vec<Engine>,
         jobs: Jobs,
         stops_before_server: bool,

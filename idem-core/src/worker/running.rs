@@ -51,14 +51,14 @@ impl Stop {
 
 /// A worker that has started. Dropping this handle does not stop it.
 #[derive(Debug)]
-pub struct Running {
+pub struct RunningWorker {
     stop: watch::Sender<bool>,
     parts: Vec<JoinHandle<()>>,
     /// Set once a part has panicked, or was dropped with its runtime.
     pub(crate) has_failed: Arc<AtomicBool>,
 }
 
-impl Running {
+impl RunningWorker {
     pub(super) fn new() -> Self {
         Self { stop: watch::Sender::new(false), parts: Vec::new(), has_failed: Arc::default() }
     }
@@ -131,7 +131,7 @@ impl Drop for WatchedPart {
             End::Dropped if has_handle && !self.stop.is_asked() => warn!(
                 part = self.name,
                 "{early}: its runtime has ended; call `Service::start` in the runtime that serves, and \
-                 `Running::stop` before that ends"
+                 `RunningWorker::stop` before that ends"
             ),
             // Without a handle, this is how a process exits.
             End::Dropped | End::Returned => return,

@@ -1,5 +1,4 @@
-//! The kinds of calls that go to the server in batches: completions, checkpoints, and claims or reads. Their
-//! statements are `GroupOfEnds`, `GroupOfMarks` and `GroupOfSeeks`.
+//! The kinds of calls that go to the server in batches: completions, checkpoints, and claims or reads.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -37,7 +36,7 @@ impl CompletionRow {
 impl Row for CompletionRow {
     type Output = ();
 
-    const STATEMENT: Statement = Statement::GroupOfEnds;
+    const STATEMENT: Statement = Statement::BatchOfCompletions;
 
     fn bytes(&self) -> usize {
         ROW_OVERHEAD + self.response.body().len()
@@ -73,7 +72,7 @@ impl CheckpointRow {
 impl Row for CheckpointRow {
     type Output = ();
 
-    const STATEMENT: Statement = Statement::GroupOfMarks;
+    const STATEMENT: Statement = Statement::BatchOfCheckpoints;
 
     fn bytes(&self) -> usize {
         ROW_OVERHEAD + self.point.data().len()
@@ -136,7 +135,7 @@ impl Row for ClaimRow {
     /// `None` if the call is a look, and a claim would write.
     type Output = Option<ClaimOutcome>;
 
-    const STATEMENT: Statement = Statement::GroupOfSeeks;
+    const STATEMENT: Statement = Statement::BatchOfClaims;
 
     fn bytes(&self) -> usize {
         ROW_OVERHEAD + self.claim.request.as_ref().map_or(0, |request| request.data().len())

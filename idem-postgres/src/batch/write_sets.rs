@@ -120,7 +120,7 @@ impl WriteSets {
 
     async fn deliver<'b>(&self, batch: impl Fn() -> &'b Batch + Send + Sync) -> Outcome {
         let bind = |query| with_deferred(CompletionRow::bind(&batch().completions, query), &batch().writes);
-        let (mut tx, row) = match Tx::begin(&self.connections, Statement::GroupOfWriteSets, false, bind).await
+        let (mut tx, row) = match Tx::begin(&self.connections, Statement::BatchOfWriteSets, false, bind).await
         {
             Ok(begun) => begun,
             Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),

@@ -76,7 +76,7 @@ impl Catalogue {
     pub(crate) fn right(&self, statement: Statement) -> Option<[&str; 3]> {
         use Statement as S;
         let (table, right) = match statement {
-            S::Fence | S::Checkpoint | S::CheckpointParts | S::Complete | S::GroupOfWriteSets => {
+            S::Fence | S::Checkpoint | S::CheckpointParts | S::Complete | S::BatchOfWriteSets => {
                 (&self.tables.keys, "UPDATE")
             }
             S::OutboxAdd => (&self.tables.outbox, "INSERT"),

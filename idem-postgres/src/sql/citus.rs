@@ -29,9 +29,9 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         // The index of open operations makes flags needless.
         S::Flag => "SELECT false AS there_are_more".into(),
         S::Stuck => stuck(table).into(),
-        S::GroupOfSeeks => batches::claims(table).into(),
-        S::GroupOfMarks => batches::checkpoints(table).into(),
-        S::GroupOfEnds => batches::completions(table).into(),
+        S::BatchOfClaims => batches::claims(table).into(),
+        S::BatchOfCheckpoints => batches::checkpoints(table).into(),
+        S::BatchOfCompletions => batches::completions(table).into(),
         S::InboxOnce => once(inbox, parameters),
         // Their functions take the form.
         S::Look | S::CheckpointParts | S::Resolve | S::ResolveParts | S::Sweep | S::SearchAny | S::SearchContent
@@ -54,7 +54,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         // These are not sent there.
         | S::FastCheckpoint | S::FastComplete | S::FastFence
         // Write sets share no transaction there, and the others name no table.
-        | S::GroupOfWriteSets | S::Sharable | S::Privileges | S::Place | S::Identity | S::Outcome
+        | S::BatchOfWriteSets | S::Sharable | S::Privileges | S::Place | S::Identity | S::Outcome
         | S::BeforeCommit | S::RoleOfStore | S::RoleOfApplication => return None,
     })
 }

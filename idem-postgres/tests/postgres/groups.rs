@@ -88,11 +88,11 @@ async fn a_group_that_was_lost_is_settled_by_its_calls() {
     for fault in [Fault::LoseRequest, Fault::LoseReply] {
         let wire = grouped().await;
         let requests: Vec<_> = (0..20).map(|number| asks(&id(&format!("key-{number}")))).collect();
-        let lost = wire.strike("group_of_seeks", fault);
+        let lost = wire.strike("batch_of_claims", fault);
         let claims = join_all(requests.iter().map(|request| wire.store.claim(request))).await;
         assert_eq!(lost.count(), 1);
         let claims: Vec<_> = claims.into_iter().map(claimed).collect();
-        let (lost, answer) = (wire.strike("group_of_ends", fault), answer());
+        let (lost, answer) = (wire.strike("batch_of_completions", fault), answer());
         let ends = join_all(claims.iter().map(|claim| wire.store.complete(claim, &answer, RETENTION))).await;
         assert_eq!(lost.count(), 1);
         assert!(ends.iter().all(Result::is_ok), "{ends:?}");
@@ -103,7 +103,7 @@ async fn a_group_that_was_lost_is_settled_by_its_calls() {
 async fn a_lost_group_without_a_server_stays_unknown() {
     let wire = grouped().await;
     let claim = claimed(wire.store.claim(&asks(&id("k"))).await);
-    let lost = wire.strike("group_of_ends", Fault::LoseReply);
+    let lost = wire.strike("batch_of_completions", Fault::LoseReply);
     wire.proxy.refuse(true);
     let answer = answer();
     let ending = wire.store.complete(&claim, &answer, RETENTION);

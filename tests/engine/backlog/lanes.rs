@@ -66,7 +66,7 @@ async fn requests_that_do_not_decode_hide_no_others_from_processes_that_make_one
 }
 
 /// Starts a worker whose lane `pay` has just given up its list, and waits for one handler that hangs.
-async fn with_hanging_handler(shop: &Shop) -> idem::worker::Running {
+async fn with_hanging_handler(shop: &Shop) -> idem::worker::RunningWorker {
     shop.fail("pay", Kind::Hanging).await;
     fail_many(shop, 10, Kind::Bad).await;
     sleep(2 * MINUTE).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem::{
     Job,
     outbox::{Message, MessageId, OutboxStore as _, Relay},
-    worker::Running,
+    worker::RunningWorker,
 };
 use idem_test_kit::name_of;
 use tokio::time::sleep;
@@ -25,7 +25,7 @@ struct Backlog {
     job: Job<u32, ()>,
     relay: Relay,
     dead_letter: MessageId,
-    _worker: Running,
+    _worker: RunningWorker,
 }
 
 fn held(payload: &'static str) -> Message {

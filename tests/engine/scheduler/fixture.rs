@@ -11,7 +11,7 @@ use idem::{
     error::Invalid,
     memory::ManualClock,
     outbox::{MessageId, Outgoing, Publisher, Relay},
-    worker::{Running, Worker},
+    worker::{RunningWorker, Worker},
 };
 use idem_test_helpers::outbox::MemoryOutbox;
 use idem_test_kit::name_of;
@@ -63,7 +63,7 @@ impl Fixture {
         Relay::without_publisher(self.outbox.clone())
     }
 
-    pub(crate) fn spawn(&self, relay: Relay) -> Running {
+    pub(crate) fn spawn(&self, relay: Relay) -> RunningWorker {
         Worker::new(&self.keys).with(relay).spawn()
     }
 

@@ -9,7 +9,7 @@ use idem_core::admin::{Notes, Stuck};
 
 use super::{Plan, calls::Calls, causes};
 use crate::{
-    Case, Condition, Desk, Refused, decisions::problem::Problem, desk::open::Coverage, files::sheet::Row,
+    CaseFile, Condition, Desk, Refused, decisions::problem::Problem, desk::open::Coverage, files::sheet::Row,
     text::format::counted,
 };
 
@@ -20,7 +20,7 @@ pub(super) const ONLY_HAPPENED: &str = "a file settles the call of a blocked ope
     worker may have called again after the export; settle it by hand";
 
 impl Desk {
-    pub(super) async fn blocked_with_keyed_call(&self, reads_all: bool) -> Result<Vec<Case>, Refused> {
+    pub(super) async fn blocked_with_keyed_call(&self, reads_all: bool) -> Result<Vec<CaseFile>, Refused> {
         let is_wanted = |it: &Stuck| !it.in_doubt && (it.is_blocked() || it.is_stopped());
         let (mut cases, _) = self.waiting(is_wanted, if reads_all { usize::MAX } else { SAMPLE }).await?;
         cases.retain(|case| {
@@ -32,7 +32,11 @@ impl Desk {
 
     /// Returns sentences about the operations of these rows that are not among the `cases`: they are running, or
     /// have not failed often enough to be blocked.
-    pub(super) async fn passed_over(&self, rows: &[Row], cases: &[Case]) -> Result<Vec<Problem>, Refused> {
+    pub(super) async fn passed_over(
+        &self,
+        rows: &[Row],
+        cases: &[CaseFile],
+    ) -> Result<Vec<Problem>, Refused> {
         let (_, now) = self.store.place().await?;
         let known: HashSet<_> = cases.iter().map(|case| case.record.operation).collect();
         let mut running = Vec::new();
@@ -91,7 +95,7 @@ impl Plan {
 }
 
 /// Warns that rows are about operations which only `--blocked` settles.
-pub(super) fn warning(rows: &[Row], blocked: &[Case]) -> Option<String> {
+pub(super) fn warning(rows: &[Row], blocked: &[CaseFile]) -> Option<String> {
     let names = matched(rows, blocked);
     let count = counted(names.len(), "blocked or stopped operation", "blocked or stopped operations");
     (!names.is_empty()).then(|| {
@@ -103,9 +107,9 @@ pub(super) fn warning(rows: &[Row], blocked: &[Case]) -> Option<String> {
 }
 
 /// Returns the names of the operations whose provider key is in any cell.
-fn matched(rows: &[Row], cases: &[Case]) -> Vec<String> {
+fn matched(rows: &[Row], cases: &[CaseFile]) -> Vec<String> {
     let calls = Calls::of(cases);
     let keys = rows.iter().flat_map(|row| &row.cells).filter(|cell| calls.is_id(cell));
     let named = keys.flat_map(|cell| calls.named_by(cell)).filter_map(|call| calls.case(call));
-    named.map(Case::name).collect::<BTreeSet<_>>().into_iter().collect()
+    named.map(CaseFile::name).collect::<BTreeSet<_>>().into_iter().collect()
 }

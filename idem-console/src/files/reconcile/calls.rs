@@ -8,7 +8,7 @@ use std::{
 use idem_core::admin::Notes;
 
 use crate::{
-    Case, Choice, Condition,
+    CaseFile, Choice, Condition,
     desk::case::HANDLER,
     text::{
         escape::{escape_directions, label},
@@ -34,7 +34,7 @@ pub(super) struct Call<'a> {
 }
 
 pub(super) struct Calls<'a> {
-    cases: &'a [Case],
+    cases: &'a [CaseFile],
     /// By provider key in both forms, and by operation.
     ids: HashMap<String, Vec<(usize, String)>>,
     references: HashMap<String, Vec<(usize, String)>>,
@@ -44,8 +44,8 @@ pub(super) struct Calls<'a> {
 
 impl<'a> Calls<'a> {
     /// Outside a doubt, only a provider key names a call, and only a keyed one.
-    pub(super) fn of(cases: &'a [Case]) -> Self {
-        let is_in_doubt = |case: &Case| case.condition() == Condition::InDoubt;
+    pub(super) fn of(cases: &'a [CaseFile]) -> Self {
+        let is_in_doubt = |case: &CaseFile| case.condition() == Condition::InDoubt;
         let mut calls = Self::with(cases, |case| if is_in_doubt(case) { case.open() } else { Vec::new() });
         for (at, case) in cases.iter().enumerate().filter(|(_, case)| !is_in_doubt(case)) {
             let notes = Notes::of(&case.record);
@@ -59,12 +59,12 @@ impl<'a> Calls<'a> {
     }
 
     /// The calls of open operations about which a person has decided.
-    pub(super) fn decided(cases: &'a [Case]) -> Self {
-        let is_open = |case: &Case| case.record.state.ended_at().is_none();
+    pub(super) fn decided(cases: &'a [CaseFile]) -> Self {
+        let is_open = |case: &CaseFile| case.record.state.ended_at().is_none();
         Self::with(cases, |case| if is_open(case) { Notes::of(&case.record).findings() } else { Vec::new() })
     }
 
-    fn with(cases: &'a [Case], effects: impl Fn(&Case) -> Vec<String>) -> Self {
+    fn with(cases: &'a [CaseFile], effects: impl Fn(&CaseFile) -> Vec<String>) -> Self {
         let mut calls = Self { cases, ids: HashMap::new(), references: HashMap::new(), chosen_effect: None };
         for (at, case) in cases.iter().enumerate() {
             let notes = Notes::of(&case.record);
@@ -116,7 +116,7 @@ impl<'a> Calls<'a> {
     /// The labels of the open effects, the most frequent first.
     pub(super) fn effects(&self) -> Vec<String> {
         let mut counts = BTreeMap::<_, usize>::new();
-        for effect in self.cases.iter().flat_map(Case::open) {
+        for effect in self.cases.iter().flat_map(CaseFile::open) {
             *counts.entry(label(&effect)).or_default() += 1;
         }
         let mut counts = Vec::from_iter(counts);
@@ -124,7 +124,7 @@ impl<'a> Calls<'a> {
         counts.into_iter().map(|(label, _)| label).collect()
     }
 
-    pub(super) fn case(&self, call: Call<'_>) -> Option<&'a Case> {
+    pub(super) fn case(&self, call: Call<'_>) -> Option<&'a CaseFile> {
         self.cases.get(call.case)
     }
 
@@ -155,13 +155,13 @@ impl<'a> Calls<'a> {
 }
 
 /// The current and the replaced provider keys of a call, in both forms.
-fn provider_keys(case: &Case, effect: &str) -> Vec<String> {
+fn provider_keys(case: &CaseFile, effect: &str) -> Vec<String> {
     let keys = case.record.replaced_keys(effect).into_iter().chain([case.record.provider_key(effect)]);
     keys.flat_map(|key| [key.hex(), key.uuid()]).collect()
 }
 
 /// The calls in doubt, as a file to fill in and read back.
-pub(crate) fn export(cases: &[Case]) -> Result<Vec<u8>, csv::Error> {
+pub(crate) fn export(cases: &[CaseFile]) -> Result<Vec<u8>, csv::Error> {
     // Without the mark, Excel does not read UTF-8.
     let mut file = csv::Writer::from_writer(Vec::from("\u{feff}"));
     file.write_record([

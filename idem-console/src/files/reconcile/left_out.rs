@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::{Meaning, Reading, calls::Calls, columns::Columns, others::Others, template};
-use crate::{Case, files::sheet::Row};
+use crate::{CaseFile, files::sheet::Row};
 
 /// The rows with the key or the reference of each call, by the place of its operation and the name of its effect.
 /// Each row has its ids if it is left out, since these may show that it is about another call.
@@ -15,7 +15,7 @@ impl LeftOut {
         columns: &Columns<'_>,
         key: usize,
         reading: &Reading,
-        cases: &[Case],
+        cases: &[CaseFile],
         others: &mut Others,
     ) -> Self {
         let calls = Calls::of(cases);
@@ -33,7 +33,7 @@ impl LeftOut {
     }
 
     /// Whether the call has a row whose id is not the stored result of another call.
-    pub(super) fn has_row(&self, at: usize, case: &Case, effect: &str, others: &Others) -> bool {
+    pub(super) fn has_row(&self, at: usize, case: &CaseFile, effect: &str, others: &Others) -> bool {
         let mut rows = self.0.get(&(at, effect.to_owned())).into_iter().flatten();
         rows.any(|ids| others.owner(ids, &case.record, effect).is_none())
     }

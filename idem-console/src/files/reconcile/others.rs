@@ -12,7 +12,7 @@ use idem_core::{
 
 use super::Progress;
 use crate::{
-    Case, Desk, Refused,
+    CaseFile, Desk, Refused,
     desk::store::optional,
     text::{provider_ids::values_in, sanitize::visible},
 };
@@ -103,7 +103,7 @@ impl Desk {
     pub(super) async fn read_others(
         &self,
         others: &mut Others,
-        doubts: &[Case],
+        doubts: &[CaseFile],
         progress: Progress<'_>,
     ) -> Result<Option<&'static str>, Refused> {
         if others.by_reference.is_empty() && others.by_id.is_empty() {

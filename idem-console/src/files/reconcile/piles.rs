@@ -11,7 +11,7 @@ use super::{
     others::Others,
     plan::{Pile, Undecided},
 };
-use crate::{Case, files::sheet::Row, lists::operations::Line, text::escape::label};
+use crate::{CaseFile, files::sheet::Row, lists::operations::Line, text::escape::label};
 
 /// How many calls of a pile are listed.
 const LISTED: usize = 200;
@@ -25,7 +25,7 @@ impl Plan {
     /// Puts each call of these operations that has no proposal on one of the two last piles.
     pub(super) fn sort_undecided(
         &mut self,
-        cases: &[Case],
+        cases: &[CaseFile],
         said: &Rows<'_>,
         left_out: &LeftOut,
         others: &Others,
@@ -66,7 +66,7 @@ fn row_and(row: &Row, why: &str) -> String {
 }
 
 impl Pile {
-    fn add(&mut self, case: &Case, effect: &str, reason: String) {
+    fn add(&mut self, case: &CaseFile, effect: &str, reason: String) {
         self.count += 1;
         if self.calls.len() < LISTED {
             let reference = Notes::of(&case.record).reference(effect).map(ToOwned::to_owned);

@@ -12,7 +12,7 @@ use super::{
     others::{Other, Others},
     rows::Said,
 };
-use crate::{Case, text::sanitize::visible};
+use crate::{CaseFile, text::sanitize::visible};
 
 /// The file and the records, as each row is compared with them.
 pub(super) struct Comparison<'a> {
@@ -64,7 +64,7 @@ impl<'a> Comparison<'a> {
         let about = if is_one { About::OneEffect } else { About::AnyEffect };
         let is_filtered = self.columns.filter.is_some();
         let disproved = self.disproved_effects(calls, rows);
-        let way_out = |said: &Said<'_>, call: Call<'a>, case: &Case| {
+        let way_out = |said: &Said<'_>, call: Call<'a>, case: &CaseFile| {
             let helps = about == About::AnyEffect
                 && !disproved.contains(call.effect)
                 && self.decides_with_effect(said, call, case);
@@ -113,7 +113,7 @@ impl<'a> Comparison<'a> {
         effects
     }
 
-    fn decides_with_effect(&self, said: &Said<'_>, call: Call<'a>, case: &Case) -> bool {
+    fn decides_with_effect(&self, said: &Said<'_>, call: Call<'a>, case: &CaseFile) -> bool {
         let verdict = self.judge(said, call, &case.record, About::OneEffect);
         matches!(verdict, Verdict::Usable | Verdict::Warning(_)) && case.open().len() == 1
     }

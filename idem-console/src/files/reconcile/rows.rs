@@ -8,7 +8,7 @@ use super::{
     template::{self, Filled, is_placeholder},
 };
 use crate::{
-    Case, Condition,
+    CaseFile, Condition,
     files::sheet::{Row, is_named, undecoded},
     text::{
         flag::Flag,
@@ -132,7 +132,7 @@ impl Columns<'_> {
     }
 
     /// Says why the row may be about an earlier call of this operation.
-    pub(super) fn outdated(&self, said: &Said<'_>, case: &Case) -> Option<&'static str> {
+    pub(super) fn outdated(&self, said: &Said<'_>, case: &CaseFile) -> Option<&'static str> {
         if said.says == Ok(None) && case.condition() != Condition::InDoubt {
             return Some(ONLY_HAPPENED);
         }

@@ -26,8 +26,8 @@ const EXCEPTED: [(&str, &str); 18] = [
     ("count_", "it reads many keys"),
     ("fast_checkpoint", "it is not sent there"),
     ("fast_complete", "it is not sent there"),
-    ("group_of_write_sets", "it is not sent there"),
-    ("group_of_", "a group has many keys, so it needs one server"),
+    ("batch_of_write_sets", "it is not sent there"),
+    ("batch_of_", "a group has many keys, so it needs one server"),
 ];
 
 /// The text from `at` to the end of its parentheses, or `None` outside of them.

@@ -1,3 +1,107 @@
+-- batch_of_checkpoints
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+r AS MATERIALIZED (
+  SELECT r.*, t.now, k.ctid AS at
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::bigint[], $6::text[], $7::bytea[], $8::text[], $9::bigint[])
+    WITH ORDINALITY AS r (scope, key, operation, token, checkpoint, name, data, repeat, span, n)
+  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.scope COLLATE "C", r.key COLLATE "C")
+UPDATE "public"."idempotency_key" k
+SET checkpoint = r.checkpoint, recovery_point = r.name, recovery_data = r.data, version = k.version + 1, repeat_until = CASE WHEN r.repeat = 'always' THEN 'infinity' WHEN r.repeat = 'never' THEN '-infinity'
+      WHEN r.repeat = 'until' THEN LEAST(k.repeat_until, r.now + r.span * interval '1 microsecond') ELSE k.repeat_until END
+FROM r
+WHERE k.ctid = r.at AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress' AND k.checkpoint < r.checkpoint
+RETURNING r.n, (SELECT CASE WHEN NOT $10 THEN set_config('synchronous_commit', 'off', true) ELSE CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END END)
+;
+
+-- batch_of_claims
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+f AS MATERIALIZED (
+  SELECT r.n, r.is_claim, r.scope, r.key, r.new, r.attempt AS by, r.fingerprint AS print, r.lease, r.retention, r.route, r.data, r.name,
+    r.point, r.journal, r.is_once,
+    k.status, k.operation, k.attempt, k.token, k.fingerprint, k.lease_until, k.repeat_until, k.expires_at,
+    k.response_code, k.response_headers, k.response_body
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[], $9::bytea[], $10::bool[],
+      $11::text[], $12::text[], $13::bytea[], $14::bool[])
+    WITH ORDINALITY AS r (scope, key, new, attempt, fingerprint, lease, retention, route, data, is_claim, name, point, journal, is_once, n)
+  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL),
+ins AS (
+  INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
+    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
+  SELECT f.scope, f.key, f.new, f.by, 1, f.print, 'in_progress', 1, num_nonnulls(f.point),
+    t.now, t.now + f.lease * interval '1 microsecond',
+    CASE WHEN f.is_once THEN '-infinity'::timestamptz ELSE 'infinity' END,
+    t.now, t.now + (f.lease + f.retention) * interval '1 microsecond', f.route, f.data, f.name, f.point, f.journal
+  FROM f, t WHERE f.status IS NULL AND f.is_claim
+  ORDER BY f.scope COLLATE "C", f.key COLLATE "C"
+  ON CONFLICT (scope, key) DO NOTHING
+  RETURNING attempt, operation, token, fingerprint, checkpoint, (SELECT CASE WHEN NOT $15 THEN set_config('synchronous_commit', 'off', true) ELSE CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END END))
+SELECT NULL::bigint AS n, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged,
+  operation, token, fingerprint, NULL::smallint AS response_code,
+  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
+  current_setting('synchronous_standby_names') AS standbys
+FROM ins
+UNION ALL
+SELECT k.n, NULL, 
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL (ARRAY[k.print]) THEN
+         CASE WHEN k.fingerprint = 'idem tombstone, without a request'::bytea THEN 'completed'
+              WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest(ARRAY[k.print]) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = k.by THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since, current_setting('synchronous_standby_names') AS standbys
+FROM f k, t WHERE k.status IS NOT NULL
+;
+
+-- batch_of_completions
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+r AS MATERIALIZED (
+  SELECT r.*, t.now, k.ctid AS at
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[], $8::bigint[])
+    WITH ORDINALITY AS r (scope, key, operation, token, code, headers, body, retention, n)
+  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.scope COLLATE "C", r.key COLLATE "C")
+UPDATE "public"."idempotency_key" k
+SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = r.now, expires_at = GREATEST(k.expires_at, r.now + r.retention * interval '1 microsecond')
+FROM r
+WHERE k.ctid = r.at AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
+RETURNING r.n, (SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END)
+;
+
+-- batch_of_write_sets
+WITH t AS MATERIALIZED (
+  SELECT pg_current_xact_id_if_assigned() IS NOT NULL AS has_written, clock_timestamp() AS now,
+    set_config('lock_timeout', '50ms', true), set_config('statement_timeout', '250ms', true),
+    set_config('idle_in_transaction_session_timeout', '1s', true),
+    CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = t.now, expires_at = GREATEST(k.expires_at, t.now + r.retention * interval '1 microsecond'),
+      checkpoint = coalesce(r.checkpoint, k.checkpoint), recovery_point = coalesce(r.point, k.recovery_point), recovery_data = coalesce(r.data, k.recovery_data),
+      repeat_until = CASE WHEN r.checkpoint IS NULL THEN k.repeat_until ELSE 'infinity' END
+  FROM t, unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[],
+      $8::bigint[], $9::bigint[], $10::text[], $11::bytea[])
+    AS r (scope, key, operation, token, code, headers, body, retention, checkpoint, point, data)
+  WHERE r.retention + 0 = r.retention
+    AND k.scope = r.scope AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
+  RETURNING 1)
+SELECT has_written, (SELECT count(*) FROM u) AS ended, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys FROM t
+;
+
 -- before_commit
 SELECT pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
 ;
@@ -117,6 +221,84 @@ added AS (
   SELECT ($1::text::TEXT), ($2::text::TEXT), ($3::text::UUID), ($6::text::INT8), ($12::text::BYTEA)::bytea IS NULL, ($11::text::BYTEA)::bytea, c.expires_at FROM c, j
   WHERE j.verdict = 'written' AND ($11::text::BYTEA)::bytea <> '')
 SELECT to_json(answer.*)::text AS value FROM (SELECT verdict FROM j) answer
+;
+
+-- citus_batch_of_checkpoints
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+r AS MATERIALIZED (
+  SELECT r.*, t.now + r.span * interval '1 microsecond' AS until
+  FROM t, unnest($2::text[], $3::uuid[], $4::bigint[], $5::bigint[], $6::text[], $7::bytea[], $8::text[], $9::bigint[])
+    WITH ORDINALITY AS r (key, operation, token, checkpoint, name, data, repeat, span, n)
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.key COLLATE "C"),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET checkpoint = r.checkpoint, recovery_point = r.name, recovery_data = r.data, version = k.version + 1, repeat_until = CASE WHEN r.repeat = 'always' THEN 'infinity' WHEN r.repeat = 'never' THEN '-infinity'
+      WHEN r.repeat = 'until' THEN LEAST(k.repeat_until, r.until) ELSE k.repeat_until END
+  FROM r
+  WHERE k.scope = ($1::text[])[1] AND k.key = ANY ($2) AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress' AND k.checkpoint < r.checkpoint
+  RETURNING r.n)
+SELECT n FROM u
+;
+
+-- citus_batch_of_claims
+WITH f AS MATERIALIZED (
+  WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now)
+  SELECT r.n, t.now, k.status IS NULL AS is_free, 
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL (ARRAY[r.print]) THEN
+         CASE WHEN k.fingerprint = 'idem tombstone, without a request'::bytea THEN 'completed'
+              WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest(ARRAY[r.print]) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = r.attempt THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since
+  FROM t CROSS JOIN unnest($2::text[], $4::uuid[], $5::bytea[]) WITH ORDINALITY AS r (key, attempt, print, n)
+  LEFT JOIN LATERAL (SELECT * FROM "public"."idempotency_key" WHERE scope = ($1::text[])[1] AND key = r.key LIMIT 1) k ON true WHERE t.lock_timeout IS NOT NULL),
+ins AS (
+  INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
+    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
+  SELECT r.scope, r.key, r.new, r.attempt, 1, r.print, 'in_progress', 1, num_nonnulls(r.point),
+    f.now, f.now + r.lease * interval '1 microsecond',
+    CASE WHEN r.is_once THEN '-infinity'::timestamptz ELSE 'infinity' END,
+    f.now, f.now + (r.lease + r.retention) * interval '1 microsecond', r.route, r.data, r.name, r.point, r.journal
+  FROM f JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[],
+      $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bool[]) WITH ORDINALITY
+    AS r (scope, key, new, attempt, print, lease, retention, route, data, is_claim, name, point, journal, is_once, n) USING (n)
+  WHERE f.is_free AND r.is_claim ORDER BY r.key COLLATE "C"
+  ON CONFLICT (scope, key) DO NOTHING
+  RETURNING attempt, operation, token, fingerprint, checkpoint)
+SELECT n, NULL::uuid AS attempt, judged, operation, token, fingerprint, response_code, response_headers, response_body,
+  lease_left, since
+FROM f WHERE NOT is_free
+UNION ALL
+SELECT NULL, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END, operation, token, fingerprint,
+  NULL, NULL, NULL, NULL, NULL FROM ins
+;
+
+-- citus_batch_of_completions
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+r AS MATERIALIZED (
+  SELECT r.*, t.now, t.now + r.retention * interval '1 microsecond' AS kept_until
+  FROM t, unnest($2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[], $8::bigint[])
+    WITH ORDINALITY AS r (key, operation, token, code, headers, body, retention, n)
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.key COLLATE "C"),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = r.now, expires_at = GREATEST(k.expires_at, r.kept_until)
+  FROM r
+  WHERE k.scope = ($1::text[])[1] AND k.key = ANY ($2) AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
+  RETURNING r.n)
+SELECT n FROM u
 ;
 
 -- citus_cancel
@@ -288,84 +470,6 @@ FROM w, pg_am WHERE amname = 'heap') answer
 
 -- citus_flag
 SELECT false AS there_are_more
-;
-
--- citus_group_of_ends
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
-r AS MATERIALIZED (
-  SELECT r.*, t.now, t.now + r.retention * interval '1 microsecond' AS kept_until
-  FROM t, unnest($2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[], $8::bigint[])
-    WITH ORDINALITY AS r (key, operation, token, code, headers, body, retention, n)
-  WHERE t.lock_timeout IS NOT NULL ORDER BY r.key COLLATE "C"),
-u AS (
-  UPDATE "public"."idempotency_key" k
-  SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
-      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
-      ended_at = r.now, expires_at = GREATEST(k.expires_at, r.kept_until)
-  FROM r
-  WHERE k.scope = ($1::text[])[1] AND k.key = ANY ($2) AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
-  RETURNING r.n)
-SELECT n FROM u
-;
-
--- citus_group_of_marks
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
-r AS MATERIALIZED (
-  SELECT r.*, t.now + r.span * interval '1 microsecond' AS until
-  FROM t, unnest($2::text[], $3::uuid[], $4::bigint[], $5::bigint[], $6::text[], $7::bytea[], $8::text[], $9::bigint[])
-    WITH ORDINALITY AS r (key, operation, token, checkpoint, name, data, repeat, span, n)
-  WHERE t.lock_timeout IS NOT NULL ORDER BY r.key COLLATE "C"),
-u AS (
-  UPDATE "public"."idempotency_key" k
-  SET checkpoint = r.checkpoint, recovery_point = r.name, recovery_data = r.data, version = k.version + 1, repeat_until = CASE WHEN r.repeat = 'always' THEN 'infinity' WHEN r.repeat = 'never' THEN '-infinity'
-      WHEN r.repeat = 'until' THEN LEAST(k.repeat_until, r.until) ELSE k.repeat_until END
-  FROM r
-  WHERE k.scope = ($1::text[])[1] AND k.key = ANY ($2) AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress' AND k.checkpoint < r.checkpoint
-  RETURNING r.n)
-SELECT n FROM u
-;
-
--- citus_group_of_seeks
-WITH f AS MATERIALIZED (
-  WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now)
-  SELECT r.n, t.now, k.status IS NULL AS is_free, 
-  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
-       WHEN k.fingerprint <> ALL (ARRAY[r.print]) THEN
-         CASE WHEN k.fingerprint = 'idem tombstone, without a request'::bytea THEN 'completed'
-              WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest(ARRAY[r.print]) f)
-              THEN 'mismatch' ELSE 'not_comparable' END
-       WHEN k.status = 'in_progress' AND k.attempt = r.attempt THEN 'mine'
-       WHEN k.status = 'completed' THEN 'completed'
-       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
-       WHEN k.status = 'failed' THEN 'failed'
-       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
-       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
-       ELSE 'impossible' END AS judged,
-  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
-  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
-  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
-                           ELSE k.lease_until END) * 1000000)::bigint AS since
-  FROM t CROSS JOIN unnest($2::text[], $4::uuid[], $5::bytea[]) WITH ORDINALITY AS r (key, attempt, print, n)
-  LEFT JOIN LATERAL (SELECT * FROM "public"."idempotency_key" WHERE scope = ($1::text[])[1] AND key = r.key LIMIT 1) k ON true WHERE t.lock_timeout IS NOT NULL),
-ins AS (
-  INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
-    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
-  SELECT r.scope, r.key, r.new, r.attempt, 1, r.print, 'in_progress', 1, num_nonnulls(r.point),
-    f.now, f.now + r.lease * interval '1 microsecond',
-    CASE WHEN r.is_once THEN '-infinity'::timestamptz ELSE 'infinity' END,
-    f.now, f.now + (r.lease + r.retention) * interval '1 microsecond', r.route, r.data, r.name, r.point, r.journal
-  FROM f JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[],
-      $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bool[]) WITH ORDINALITY
-    AS r (scope, key, new, attempt, print, lease, retention, route, data, is_claim, name, point, journal, is_once, n) USING (n)
-  WHERE f.is_free AND r.is_claim ORDER BY r.key COLLATE "C"
-  ON CONFLICT (scope, key) DO NOTHING
-  RETURNING attempt, operation, token, fingerprint, checkpoint)
-SELECT n, NULL::uuid AS attempt, judged, operation, token, fingerprint, response_code, response_headers, response_body,
-  lease_left, since
-FROM f WHERE NOT is_free
-UNION ALL
-SELECT NULL, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END, operation, token, fingerprint,
-  NULL, NULL, NULL, NULL, NULL FROM ins
 ;
 
 -- citus_inbox_once
@@ -1173,110 +1277,6 @@ w AS (
   FROM n, s
   RETURNING n.is_full AND n.is_flagged AS there_are_more)
 SELECT there_are_more FROM w
-;
-
--- group_of_ends
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
-r AS MATERIALIZED (
-  SELECT r.*, t.now, k.ctid AS at
-  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[], $8::bigint[])
-    WITH ORDINALITY AS r (scope, key, operation, token, code, headers, body, retention, n)
-  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
-  WHERE t.lock_timeout IS NOT NULL ORDER BY r.scope COLLATE "C", r.key COLLATE "C")
-UPDATE "public"."idempotency_key" k
-SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
-      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
-      ended_at = r.now, expires_at = GREATEST(k.expires_at, r.now + r.retention * interval '1 microsecond')
-FROM r
-WHERE k.ctid = r.at AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
-RETURNING r.n, (SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END)
-;
-
--- group_of_marks
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
-r AS MATERIALIZED (
-  SELECT r.*, t.now, k.ctid AS at
-  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::bigint[], $6::text[], $7::bytea[], $8::text[], $9::bigint[])
-    WITH ORDINALITY AS r (scope, key, operation, token, checkpoint, name, data, repeat, span, n)
-  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
-  WHERE t.lock_timeout IS NOT NULL ORDER BY r.scope COLLATE "C", r.key COLLATE "C")
-UPDATE "public"."idempotency_key" k
-SET checkpoint = r.checkpoint, recovery_point = r.name, recovery_data = r.data, version = k.version + 1, repeat_until = CASE WHEN r.repeat = 'always' THEN 'infinity' WHEN r.repeat = 'never' THEN '-infinity'
-      WHEN r.repeat = 'until' THEN LEAST(k.repeat_until, r.now + r.span * interval '1 microsecond') ELSE k.repeat_until END
-FROM r
-WHERE k.ctid = r.at AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress' AND k.checkpoint < r.checkpoint
-RETURNING r.n, (SELECT CASE WHEN NOT $10 THEN set_config('synchronous_commit', 'off', true) ELSE CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END END)
-;
-
--- group_of_seeks
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
-f AS MATERIALIZED (
-  SELECT r.n, r.is_claim, r.scope, r.key, r.new, r.attempt AS by, r.fingerprint AS print, r.lease, r.retention, r.route, r.data, r.name,
-    r.point, r.journal, r.is_once,
-    k.status, k.operation, k.attempt, k.token, k.fingerprint, k.lease_until, k.repeat_until, k.expires_at,
-    k.response_code, k.response_headers, k.response_body
-  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[], $9::bytea[], $10::bool[],
-      $11::text[], $12::text[], $13::bytea[], $14::bool[])
-    WITH ORDINALITY AS r (scope, key, new, attempt, fingerprint, lease, retention, route, data, is_claim, name, point, journal, is_once, n)
-  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
-  WHERE t.lock_timeout IS NOT NULL),
-ins AS (
-  INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
-    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
-  SELECT f.scope, f.key, f.new, f.by, 1, f.print, 'in_progress', 1, num_nonnulls(f.point),
-    t.now, t.now + f.lease * interval '1 microsecond',
-    CASE WHEN f.is_once THEN '-infinity'::timestamptz ELSE 'infinity' END,
-    t.now, t.now + (f.lease + f.retention) * interval '1 microsecond', f.route, f.data, f.name, f.point, f.journal
-  FROM f, t WHERE f.status IS NULL AND f.is_claim
-  ORDER BY f.scope COLLATE "C", f.key COLLATE "C"
-  ON CONFLICT (scope, key) DO NOTHING
-  RETURNING attempt, operation, token, fingerprint, checkpoint, (SELECT CASE WHEN NOT $15 THEN set_config('synchronous_commit', 'off', true) ELSE CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END END))
-SELECT NULL::bigint AS n, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged,
-  operation, token, fingerprint, NULL::smallint AS response_code,
-  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
-  current_setting('synchronous_standby_names') AS standbys
-FROM ins
-UNION ALL
-SELECT k.n, NULL, 
-  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
-       WHEN k.fingerprint <> ALL (ARRAY[k.print]) THEN
-         CASE WHEN k.fingerprint = 'idem tombstone, without a request'::bytea THEN 'completed'
-              WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest(ARRAY[k.print]) f)
-              THEN 'mismatch' ELSE 'not_comparable' END
-       WHEN k.status = 'in_progress' AND k.attempt = k.by THEN 'mine'
-       WHEN k.status = 'completed' THEN 'completed'
-       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
-       WHEN k.status = 'failed' THEN 'failed'
-       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
-       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
-       ELSE 'impossible' END AS judged,
-  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
-  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
-  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
-                           ELSE k.lease_until END) * 1000000)::bigint AS since, current_setting('synchronous_standby_names') AS standbys
-FROM f k, t WHERE k.status IS NOT NULL
-;
-
--- group_of_write_sets
-WITH t AS MATERIALIZED (
-  SELECT pg_current_xact_id_if_assigned() IS NOT NULL AS has_written, clock_timestamp() AS now,
-    set_config('lock_timeout', '50ms', true), set_config('statement_timeout', '250ms', true),
-    set_config('idle_in_transaction_session_timeout', '1s', true),
-    CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
-u AS (
-  UPDATE "public"."idempotency_key" k
-  SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
-      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
-      ended_at = t.now, expires_at = GREATEST(k.expires_at, t.now + r.retention * interval '1 microsecond'),
-      checkpoint = coalesce(r.checkpoint, k.checkpoint), recovery_point = coalesce(r.point, k.recovery_point), recovery_data = coalesce(r.data, k.recovery_data),
-      repeat_until = CASE WHEN r.checkpoint IS NULL THEN k.repeat_until ELSE 'infinity' END
-  FROM t, unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[],
-      $8::bigint[], $9::bigint[], $10::text[], $11::bytea[])
-    AS r (scope, key, operation, token, code, headers, body, retention, checkpoint, point, data)
-  WHERE r.retention + 0 = r.retention
-    AND k.scope = r.scope AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
-  RETURNING 1)
-SELECT has_written, (SELECT count(*) FROM u) AS ended, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys FROM t
 ;
 
 -- identity

@@ -89,9 +89,15 @@ async fn each_statement_finds_its_keys_through_an_index() {
             ask(&mut connection, &format!("RESET ALL; SET plan_cache_mode = force_generic_plan; {settings}"))
                 .await;
             // Only the second connections send batches, and keep the plans of other statements with arrays.
-            let groups = ["group_of_seeks", "group_of_marks", "group_of_ends", "entomb", "list_in_scope"]
-                .into_iter()
-                .filter(|_| !settings.is_empty());
+            let groups = [
+                "batch_of_claims",
+                "batch_of_checkpoints",
+                "batch_of_completions",
+                "entomb",
+                "list_in_scope",
+            ]
+            .into_iter()
+            .filter(|_| !settings.is_empty());
             let names: Vec<_> = SINGLE.split(' ').chain(groups).collect();
             for (name, text) in store.statements().into_iter().filter(|(name, _)| names.contains(name)) {
                 let types = types(&mut connection, name, &text).await;

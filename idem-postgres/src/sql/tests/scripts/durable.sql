@@ -16,14 +16,14 @@ BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('s', 'a', id(1),
 --> on
 --> remote_apply
 
-PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS group_of_seeks;
+PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS batch_of_claims;
 BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it ('{s}', '{a}', ids(1), ids(1), '{1a}', '{1}', '{1}', '{NULL}', '{NULL}', '{t}', '{n}', '{NULL}', '{NULL}', '{NULL}', true); SHOW synchronous_commit; ROLLBACK; --
 BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('{s}', '{a}', ids(1), ids(1), '{1a}', '{1}', '{1}', '{NULL}', '{NULL}', '{t}', '{n}', '{NULL}', '{NULL}', '{NULL}', true); SHOW synchronous_commit; ROLLBACK;
 --> synchronous_commit
 --> on
 --> remote_apply
 
-PREPARE it (text[], text[], uuid[], bigint[], bigint[], text[], bytea[], text[], bigint[], bool) AS group_of_marks;
+PREPARE it (text[], text[], uuid[], bigint[], bigint[], text[], bytea[], text[], bigint[], bool) AS batch_of_checkpoints;
 INSERT INTO keys (key) VALUES ('a');
 BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it ('{s}', '{a}', ids(1), '{1}', '{1}', '{P}', '{D}', '{keep}', '{0}', true); SHOW synchronous_commit; ROLLBACK; --
 BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('{s}', '{a}', ids(1), '{1}', '{1}', '{P}', '{D}', '{keep}', '{0}', true); SHOW synchronous_commit; ROLLBACK;
@@ -31,7 +31,7 @@ BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('{s}', '{a}', id
 --> on
 --> remote_apply
 
-PREPARE it (text[], text[], uuid[], bigint[], smallint[], bytea[], bytea[], bigint[]) AS group_of_ends;
+PREPARE it (text[], text[], uuid[], bigint[], smallint[], bytea[], bytea[], bigint[]) AS batch_of_completions;
 INSERT INTO keys (key) VALUES ('a');
 BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it ('{s}', '{a}', ids(1), '{1}', '{201}', '{H}', '{B}', '{1}'); SHOW synchronous_commit; ROLLBACK; --
 BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('{s}', '{a}', ids(1), '{1}', '{201}', '{H}', '{B}', '{1}'); SHOW synchronous_commit; ROLLBACK;

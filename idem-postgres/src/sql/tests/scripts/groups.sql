@@ -1,6 +1,6 @@
 -- Groups and write sets. The forms for Citus have to do the same for the calls of one scope.
 
-PREPARE it (text[], text[], uuid[], bigint[], smallint[], bytea[], bytea[], bigint[]) AS group_of_ends | citus_group_of_ends;
+PREPARE it (text[], text[], uuid[], bigint[], smallint[], bytea[], bytea[], bigint[]) AS batch_of_completions | citus_batch_of_completions;
 -- Only the owner's record ends. The rows are written in the order of their keys.
 INSERT INTO keys (key, expires_at, is_late, request_route, request_data)
   VALUES ('b', in_hours(1), true, 'route', 'request'), ('a', in_hours(10), true, 'route', 'request');
@@ -22,7 +22,7 @@ SET lock_timeout = 0; SET statement_timeout = '1min';
 EXECUTE it ('{s}', '{unnamed}', ids(1), '{1}', '{200}', '{H}', '{B}', '{1}');
 --> error 55P03
 
-PREPARE it (text[], text[], uuid[], bigint[], bigint[], text[], bytea[], text[], bigint[], bool) AS group_of_marks | citus_group_of_marks;
+PREPARE it (text[], text[], uuid[], bigint[], bigint[], text[], bytea[], text[], bigint[], bool) AS batch_of_checkpoints | citus_batch_of_checkpoints;
 -- A window shortens the time for a repeat, and never extends it.
 INSERT INTO keys (key, repeat_until) VALUES
   ('always', in_hours(5)), ('keep', in_hours(5)), ('later', in_hours(5)), ('never', in_hours(5)), ('sooner', in_hours(5));
@@ -55,7 +55,7 @@ SELECT scope, key FROM keys WHERE version <> 1;
 --> scope | key
 --> s     | a
 
-PREPARE it (text[], text[], uuid[], bigint[], bigint[], text[], bytea[], text[], bigint[], bool) AS group_of_marks;
+PREPARE it (text[], text[], uuid[], bigint[], bigint[], text[], bytea[], text[], bigint[], bool) AS batch_of_checkpoints;
 -- Only on request does its commit wait for no disk.
 INSERT INTO keys (key) VALUES ('a');
 BEGIN; EXECUTE it ('{s}', '{a}', ids(1), '{1}', '{1}', '{P}', '{D}', '{keep}', '{0}', true);
@@ -68,7 +68,7 @@ SHOW synchronous_commit;
 --> off
 END;
 
-PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS group_of_seeks | citus_group_of_seeks;
+PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS batch_of_claims | citus_batch_of_claims;
 -- Free keys: a claim inserts, in the order of the keys, and a look does not. Of two claims of one key, one wins.
 INSERT INTO keys (scope, key) VALUES ('t', 'a'), ('s', 'unnamed');
 EXECUTE it (times(4, text 's'), '{c, b, a, look}', ids(13, 12, 11, 14), ids(3, 2, 1, 4), '{1c, 1b, 1a, 1d}',
@@ -142,7 +142,7 @@ EXECUTE it ('{s, s, s}', '{a, b, c}', NULL, ids(9, 9, 9), '{1a, 1a, 1a}', NULL, 
 --> 2 | 4000000
 --> 3 | 5000000
 
-PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS group_of_seeks;
+PREPARE it (text[], text[], uuid[], uuid[], bytea[], bigint[], bigint[], text[], bytea[], bool[], text[], text[], bytea[], bool[], bool) AS batch_of_claims;
 -- Only on request does its commit wait for no disk.
 BEGIN; EXECUTE it ('{s}', '{a}', ids(1), ids(1), '{1a}', '{1}', '{1}', NULL, NULL, '{t}', '{N}', NULL, NULL, NULL, true);
 SHOW synchronous_commit;
@@ -154,7 +154,7 @@ SHOW synchronous_commit;
 --> off
 END;
 
-PREPARE it (text[], text[], uuid[], bigint[], smallint[], bytea[], bytea[], bigint[], bigint[], text[], bytea[]) AS group_of_write_sets;
+PREPARE it (text[], text[], uuid[], bigint[], smallint[], bytea[], bytea[], bigint[], bigint[], text[], bytea[]) AS batch_of_write_sets;
 -- `b` has a result that waited for this commit, and `a` has none.
 INSERT INTO keys (key, expires_at, is_late, request_route, request_data, checkpoint, recovery_point, recovery_data, repeat_until)
   SELECT key, in_hours(expires), true, 'route', 'request', 1, 'P1', 'D1', in_hours(3) FROM (VALUES ('a', 10), ('b', 1)) v (key, expires);
