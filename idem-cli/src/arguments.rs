@@ -53,6 +53,7 @@ pub(crate) struct Arguments {
     /// With --check, also exit with 5 if any work has waited this long, such as 1h
     ///
     /// That covers an abandoned operation, with or without a stored request, a job that is due, and an event.
+    /// An operation waits from the end of its lease, so a call that hangs in a live process is not reported.
     #[arg(long, value_name = "TIME", requires = "check")]
     pub(crate) overdue: Option<humantime::Duration>,
     /// Like --overdue, but only for stored requests and jobs
