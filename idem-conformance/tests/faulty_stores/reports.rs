@@ -159,7 +159,7 @@ async fn a_case_that_hangs_ends_with_its_name_and_its_call() {
 #[tokio::test(start_paused = true)]
 async fn a_race_that_does_not_end_is_not_blamed_on_its_order() {
     let why = report(Trap::Hangs, "claim_of_many_has_one_winner").await;
-    assert!(why.contains("only slow") && !why.contains("at the same time"), "{why}");
+    assert!(why.contains("only slow") && !why.contains("these calls ran"), "{why}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -137,7 +137,7 @@ impl<E: Send + 'static> Unclaimed<E> {
         (self, seen.map_or_else(|_| Err(full()), |seen| Ok(seen?)))
     }
 
-    /// Sends the claim to the store, and starts the work if the key is free.
+    /// Calls [`KeyStore::claim`] until its outcome is known, and starts the work if the key is free.
     async fn claim(self, permit: Permit, group: Option<Arc<Group>>) -> Result<ClaimResult<E>, Error> {
         let within = self.options.policy.settle_within;
         let claimed = claim_until_known(&*self.store, &self.request, within, false).await;

@@ -131,7 +131,7 @@ impl Drop for WatchedPart {
             End::Dropped if has_handle && !self.stop.is_asked() => warn!(
                 part = self.name,
                 "{early}: its runtime has ended; call `Service::start` in the runtime that serves, and \
-                 `RunningWorker::stop` before that ends"
+                 `Running::stop` before that ends"
             ),
             // Without a handle, this is how a process exits.
             End::Dropped | End::Returned => return,

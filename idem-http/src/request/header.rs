@@ -106,11 +106,18 @@ impl KeyHeader {
     }
 }
 
-/// Reads a key from the text of an `Idempotency-Key` header, with or without quotes.
+/// Reads a key from the text of an `Idempotency-Key` header, with or without quotes, as a wrapped handler
+/// does.
+///
+/// ```
+/// assert_eq!(idem_http::parse_key(r#""order-42""#)?, idem_http::parse_key("order-42")?);
+/// assert!(idem_http::parse_key("undefined").is_err());
+/// # Ok::<_, idem_core::error::Invalid>(())
+/// ```
 ///
 /// # Errors
 /// [`Invalid`] if the text is no key of 1 to 255 characters, has broken quotes, or is a placeholder.
-fn parse_key(header: &str) -> Result<Key, Invalid> {
+pub fn parse_key(header: &str) -> Result<Key, Invalid> {
     let text = header.trim_matches(' ');
     let text = if text.starts_with('"') {
         let mut string = None;

@@ -56,11 +56,13 @@ impl Idempotency {
             }
             // The run holds the reservation, because it keeps the body after its client has hung up.
             let _reservation = reservation;
+            // This runs the extractors and the user's handler.
             let response = call(Some(operation), Request::from_parts(parts, B::from(body))).await?;
             let (reported, response) = judge.ending(response).await;
             let _ = hand_over.send((response, CurrentRun::get()));
             Ok(reported)
         };
+        // From here on, the request is in `engine/prepared.rs` of idem-core.
         let answer = match self.settings.wrapper {
             Wrapper::AtMostOnce | Wrapper::Resumable => prepared.run(work).await,
             Wrapper::Repeatable => prepared.run_repeatable(work).await,

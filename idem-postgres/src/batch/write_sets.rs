@@ -6,6 +6,7 @@
 mod queue;
 
 use std::{
+    mem,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
@@ -44,6 +45,13 @@ struct Batch {
     latecomers: Vec<Member<Call>>,
 }
 
+/// A shared transaction, which counts as running until it is dropped, also with its runtime.
+struct Running {
+    write_sets: Arc<WriteSets>,
+    /// The batch is closed as late as possible: when its first statement is sent.
+    batch: OnceLock<Batch>,
+}
+
 /// What the write sets of one store share.
 pub(crate) struct WriteSets {
     connections: Connections,
@@ -66,6 +74,9 @@ impl WriteSets {
         if !self.may_share(writes).await {
             count("alone");
             return None;
+        }
+        if self.connections.server().is_busy() {
+            self.queue().back_off();
         }
         let (reply, mut receiver) = oneshot::channel();
         let value = Call { writes: Arc::clone(writes), reply };
@@ -95,15 +106,14 @@ impl WriteSets {
     /// Starts a transaction in a task, if the queue gives it members.
     fn start(self: &Arc<Self>, take: impl FnOnce(&mut Queue<Call>) -> Option<Vec<Member<Call>>>) {
         let Some(members) = take(&mut self.queue()) else { return };
-        let shared = Arc::clone(self);
+        let mut running = Running { write_sets: Arc::clone(self), batch: OnceLock::new() };
         self.connections.runtime().spawn(async move {
-            // The batch is closed as late as possible: when its first statement is sent.
-            let batch = OnceLock::new();
-            let outcome = shared.deliver(|| batch.get_or_init(|| shared.close(&members))).await;
-            let batch = batch.into_inner();
-            shared.queue().ended(batch.is_some());
+            let shared = Arc::clone(&running.write_sets);
+            let outcome = shared.deliver(|| running.batch.get_or_init(|| shared.close(&members))).await;
+            let latecomers = running.batch.get_mut().map(|batch| mem::take(&mut batch.latecomers));
+            drop(running);
             shared.start(Queue::start);
-            for member in members.into_iter().chain(batch.into_iter().flat_map(|it| it.latecomers)) {
+            for member in members.into_iter().chain(latecomers.unwrap_or_default()) {
                 drop(member.value.reply.send(outcome.clone()));
             }
         });
@@ -154,6 +164,12 @@ impl WriteSets {
             self.queue().learn(quickest);
         }
         Some(())
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.write_sets.queue().ended(self.batch.get().is_some());
     }
 }
 

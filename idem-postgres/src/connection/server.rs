@@ -105,7 +105,7 @@ impl Server {
     }
 
     /// Whether a further caller would have to queue for the pool.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.is_full() && self.pool.num_idle() == 0
     }
 

@@ -86,7 +86,7 @@ impl<T> Queue<T> {
         self.round_trip = quickest.min(self.round_trip * 9 / 8 + Duration::from_micros(10));
     }
 
-    /// Returns to few transactions, because more of them only wait for each other if they write the same row.
+    /// Returns to few transactions, because more would only wait for each other: for a row, or for a connection.
     pub(super) fn back_off(&mut self) {
         self.round_trip = Duration::ZERO;
     }

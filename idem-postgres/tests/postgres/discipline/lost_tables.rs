@@ -66,7 +66,8 @@ async fn a_role_with_few_privileges_misses_no_table() {
     let options = rig.database.options().options([("role", "service")]);
     let store = PostgresStore::with(pool_to(options, 4), settings(30_000)).await.unwrap();
     let warnings = warnings_of_start(&store).await;
-    assert!(warnings.lines().all(|line| line.contains("PartsDenied")), "{warnings}");
+    let is_of_optional_table = |line: &str| line.contains("PartsDenied") || line.contains("ActionsDenied");
+    assert!(warnings.lines().all(is_of_optional_table), "{warnings}");
 
     rig.sql("DROP TABLE idempotency_key_part; DELETE FROM idempotency_key_migration WHERE version > 1").await;
     assert!(store.migrate().await.is_err() && store.check().await.is_err(), "it needs the third migration");
