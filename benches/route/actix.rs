@@ -6,7 +6,7 @@ use tokio::{task::spawn_blocking, time::Instant};
 
 use crate::{JSON, Way};
 
-type Routing = fn(&Idempotency) -> Route;
+pub(crate) type Routing = fn(&Idempotency) -> Route;
 
 pub(crate) const WAYS: [Way<Routing>; 5] = [
     Way { name: "bare", route: |_| web::post().to(charge), keys: u64::MAX },

@@ -7,6 +7,7 @@
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
 mod actix;
+mod charge;
 mod neighbours;
 
 use std::sync::{
@@ -72,8 +73,12 @@ async fn complete(op: Operation, order: String) -> Result<Reply, Problem> {
 }
 
 async fn measure(plan: Plan) {
+    let is_asked = |table: &str| std::env::args().any(|argument| argument == table);
+    if is_asked("charge") {
+        return charge::measure(&plan).await;
+    }
     neighbours::measure(plan.rounds.min(7), plan.requests / 20).await;
-    if std::env::args().any(|argument| argument == "neighbours") {
+    if is_asked("neighbours") {
         return;
     }
     println!(
@@ -93,6 +98,7 @@ async fn measure(plan: Plan) {
         let rates = take_turns(plan.rounds, &actix::WAYS, measure).await;
         print(&format!("actix-web, {} bytes, 1 in flight", body.len()), &actix::WAYS, &rates);
     }
+    charge::measure(&plan).await;
 }
 
 /// Requests per second.
@@ -118,11 +124,11 @@ async fn on_axum(
     rate(requests, in_flight, send).await
 }
 
-/// The first way is the bare route.
+/// The first way is the baseline.
 fn print<R>(title: &str, ways: &[Way<R>], rates: &[Vec<f64>]) {
     let micros = |rates: &Vec<f64>| rates.iter().map(|rate| 1e6 / rate).collect::<Vec<_>>();
-    let bare = micros(rates.first().expect("the bare route"));
-    println!("\n  {title}; the bare route takes {:.1}", Spread::of(bare.clone()).median);
+    let bare = micros(rates.first().expect("the baseline"));
+    println!("\n  {title}; the baseline takes {:.1}", Spread::of(bare.clone()).median);
     for (way, rates) in ways.iter().zip(rates).skip(1) {
         let added = Spread::of(micros(rates).iter().zip(&bare).map(|(time, bare)| time - bare).collect());
         println!("  {:<16} {:>6.1}   ({:.1} to {:.1})", way.name, added.median, added.low, added.high);
