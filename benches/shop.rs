@@ -67,11 +67,11 @@ impl Shop {
         };
         let others = (doubts..10_000).map(|_| Uuid::new_v4().simple().to_string());
         let (doubts, mut export): (Vec<_>, _) =
-            ((records..records + doubts).map(open).collect(), "key,id\n".to_owned());
+            ((records..records + doubts).map(open).collect(), "key,status,id\n".to_owned());
         for (key, number) in
             doubts.iter().map(|it| it.provider_key("charge").hex()).chain(others).zip(records..)
         {
-            writeln!(export, "{key},ch_{number}").expect("a row");
+            writeln!(export, "{key},happened,ch_{number}").expect("a row");
         }
         let rows: Vec<_> = doubts.iter().map(|it| Row::Record(it.clone().into())).collect();
         for batch in rows.chunks(BATCH as usize) {

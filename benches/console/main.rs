@@ -123,7 +123,7 @@ fn pages(shop: &Shop) -> Vec<Page> {
         ),
         get("dead letters", "/letters", "refused"),
         get("a dead letter", &format!("/letter/{letter}"), "refused"),
-        get("decisions", "/decisions", "Log of decisions"),
+        get("decisions", "/decisions", "<h1>Log"),
         find("find a name", &old.id.name(), "/operation/"),
         find("find a client's key", old.id.key().as_str(), "/operation/"),
         find("find the provider key of a doubt", &doubt.provider_key("charge").hex(), "/operation/"),
