@@ -28,12 +28,13 @@ use crate::{
     store::Unencrypted,
 };
 
-/// Each part reads only an index, and only if it has something to look for.
+/// Each part reads only an index, and only if it has something to look for. For a `UNION` without `ALL`, SQLite
+/// would read the table instead, to get the ids in order.
 const ANY: &str = "
 SELECT id FROM idempotency_key WHERE id IN (
   SELECT id FROM idempotency_key WHERE ($1 <> '[]' OR $3 <> '[]')
     AND (name IN (SELECT value FROM json_each($1)) OR operation IN (SELECT unhex(value, '-') FROM json_each($3)))
-  UNION SELECT id FROM idempotency_key WHERE $2 <> '[]' AND key IN (SELECT value FROM json_each($2)))
+  UNION ALL SELECT id FROM idempotency_key WHERE $2 <> '[]' AND key IN (SELECT value FROM json_each($2)))
 ORDER BY +created_at DESC";
 
 const SAME: &str =
@@ -159,5 +160,26 @@ impl SqliteStore {
         let mut record = stored.whole(tx).await?.unwrap_or(stored.record);
         self.queue.leases.apply(&mut record).await?;
         Ok(record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::{AssertSqlSafe, sqlite::SqliteConnectOptions};
+
+    use super::*;
+    use crate::Settings;
+
+    #[tokio::test]
+    async fn a_search_by_name_or_key_reads_only_indexes() {
+        let folder = tempfile::tempdir().unwrap();
+        let options = SqliteConnectOptions::new().filename(folder.path().join("keys.db"));
+        let store = SqliteStore::with(options, Settings::new()).await.unwrap();
+        store.migrate().await.unwrap();
+        let explain = sqlx::query(AssertSqlSafe(format!("EXPLAIN QUERY PLAN {ANY}")));
+        let plan = explain.bind("[]").bind("[]").bind("[]").fetch_all(store.pool()).await.unwrap();
+        let steps = plan.iter().map(|row| row.get::<&str, _>("detail"));
+        let scans: Vec<_> = steps.filter(|step| step.starts_with("SCAN idempotency_key")).collect();
+        assert!(scans.len() == 2 && scans.iter().all(|scan| scan.contains("COVERING INDEX")), "{scans:?}");
     }
 }
