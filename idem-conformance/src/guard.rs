@@ -16,15 +16,11 @@ const SLOW_OR_STUCK: &str = "the store is only slow, or a call waits for a lock 
 /// Runs a case, a walk or a history. The error is the message of its panic, or says that it is stuck.
 pub(crate) async fn guarded<T>(trail: &Arc<Trail>, trial: impl Future<Output = T>) -> Result<T, String> {
     let trial = TRAIL.scope(Arc::clone(trail), trial);
-    match tokio::time::timeout(PATIENCE, AssertUnwindSafe(trial).catch_unwind()).await {
-        Ok(ended) => {
-            ended.map_err(|panic| message(&*panic).unwrap_or("a panic without a message").to_owned())
-        }
-        Err(_) => {
-            trail.suspect(Some(SLOW_OR_STUCK));
-            Err(format!("not answered within {PATIENCE:?}"))
-        }
-    }
+    let Ok(ended) = tokio::time::timeout(PATIENCE, AssertUnwindSafe(trial).catch_unwind()).await else {
+        trail.suspect(Some(SLOW_OR_STUCK));
+        return Err(format!("not answered within {PATIENCE:?}"));
+    };
+    ended.map_err(|panic| message(&*panic).unwrap_or("a panic without a message").to_owned())
 }
 
 #[expect(clippy::expect_used, reason = "a test that gets no runtime fails")]
