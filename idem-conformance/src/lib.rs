@@ -142,6 +142,7 @@ pub mod search;
 mod seed;
 #[cfg(feature = "suites")]
 mod show;
+#[cfg(feature = "suites")]
 mod step;
 #[cfg(feature = "suites")]
 mod suite;
