@@ -11,8 +11,12 @@ use idem::{
     worker::{Handler, Report, Worker},
 };
 use metrics_util::debugging::{DebugValue, DebuggingRecorder, Snapshotter};
+use serde_json::json;
 
-use crate::rig::{LEASE, Rig, at_most_once, id, pay, resumable, same};
+use crate::{
+    gateway::KEYED,
+    rig::{LEASE, Rig, answer, at_most_once, id, pay, resumable, same},
+};
 
 /// Runs `test` on this thread with its own recorder, and returns the recorded counters.
 fn counted(test: impl AsyncFnOnce(Rig)) -> Vec<(String, f64)> {
@@ -52,6 +56,30 @@ fn metrics_of(snapshotter: &Snapshotter) -> Vec<(String, f64)> {
 
 fn value(metrics: &[(String, f64)], name: &str) -> f64 {
     metrics.iter().find(|(metric, _)| metric == name).unwrap_or_else(|| panic!("no {name} in {metrics:?}")).1
+}
+
+/// A rolling deploy that adds a field is safe, and the counter pages a person.
+#[test]
+fn a_result_with_a_new_field_is_not_counted_as_corrupt() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Old {
+        id: String,
+    }
+    for (stored, is_corrupt) in [(json!({"id": "ch_1", "fee": 0}), false), (json!({"id": 1}), true)] {
+        let metrics = counted(async |rig| {
+            let newer = async move |mut op: Operation| {
+                op.effect("charge", KEYED, async |_| Ok(stored)).await?;
+                Ok(answer(503, "come again"))
+            };
+            assert!(matches!(rig.run(resumable(), newer).await, Ok(Answer::Unfinished)));
+            let older = async |mut op: Operation| {
+                let _: Old = op.effect("charge", KEYED, async |_| panic!("it is called again")).await?;
+                Ok(answer(201, "booked"))
+            };
+            assert!(rig.run(resumable(), older).await.is_err());
+        });
+        assert_eq!(metrics.iter().any(|(name, _)| name.starts_with("idem_corrupt_total")), is_corrupt);
+    }
 }
 
 #[test]
