@@ -14,7 +14,7 @@ use axum::{
 };
 use idem::{
     Fault, Idempotency, JobName, Problem,
-    client::{Client, SendError, Sender, SqliteJournal, retry::Failed},
+    client::{Client, Codec, Draft, SendError, Sender, SqliteJournal, retry::Failed},
     engine::{
         EffectName,
         data_layer::{DataLayer, DoneRow, MUST_FINISH, Written, write_once},
@@ -88,14 +88,36 @@ impl Sender for Away {
     }
 }
 
+#[async_trait]
+impl Codec for Away {
+    async fn hide(&self, _: Draft) -> Result<Draft, BoxError> {
+        Err(error_of("codec"))
+    }
+
+    async fn reveal(&self, _: Draft) -> Result<Draft, BoxError> {
+        Err(error_of("codec"))
+    }
+}
+
 const JOB: JobName<String, ()> = JobName::new("payout");
 
 /// Fails in the callback that its input names. The first effect gives the worker a reason to run it.
-async fn payout(mut op: Operation, (): (), callback: String) -> Result<(), BoxError> {
+async fn payout(mut op: Operation, store: PostgresStore, callback: String) -> Result<(), BoxError> {
     op.effect("reserve", Effect::keyed(Duration::from_hours(6)), async |_| Ok(())).await?;
     let error = error_of(&callback);
     match callback.as_str() {
         "call" => op.effect("pay", Effect::at_most_once(), async |_| Err(Fault::unknown(error))).await?,
+        "early" => op.effect("ask", Effect::at_most_once(), async |_| Err(Fault::unknown(error))).await?,
+        "batch" => {
+            let call = async |(), _| Err::<(), _>(Fault::unknown(error_of("batch")));
+            op.effects([("first", ())], Effect::repeatable(), 1, call).await?;
+        }
+        "void" => {
+            let lost = async |_| Err::<(), _>(Fault::unknown("lost"));
+            op.effect("hold", Effect::keyed(Duration::from_hours(6)), lost).await.expect_err("it is open");
+            op.void("hold", async |_| Err(Fault::unknown(error))).await?
+        }
+        "step" => store.step(&mut op, "book", async |_| Err(error)).await?,
         "read" => op.record_with("rate", async || Err(error)).await?,
         "write" => {
             let write = async |_| Err::<Written<()>, _>(error);
@@ -113,9 +135,9 @@ fn request(path: &str) -> Request<Body> {
 /// Lets the callbacks of a server fail. Returns the texts of the errors that the application gets.
 async fn fail_in_a_server(world: &World) -> Vec<String> {
     let engine = Engine::new(world.store.clone());
-    let job = JOB.job(&engine, (), payout);
+    let job = JOB.job(&engine, world.store.clone(), payout);
     let mut errors = Vec::new();
-    for callback in ["call", "read", "write", "job"] {
+    for callback in ["call", "early", "batch", "void", "step", "read", "write", "job"] {
         errors.push(job.run(callback, callback.to_owned()).await.expect_err("it fails").to_string());
     }
 
@@ -139,6 +161,7 @@ async fn fail_in_a_server(world: &World) -> Vec<String> {
         .job(&job)
         .finish("POST /orders", idem.finisher::<Body, _>(service))
         .reconcile(EffectName::new("pay"), async |_| Err::<Finding<()>, _>(error_of("reconciliation")))
+        .reconcile_early(EffectName::new("ask"), async |_| Err::<Finding<()>, _>(error_of("early-question")))
         .reconcile_handler("POST /legacy", async |_| Err(error_of("handler-reconciliation")));
     worker.pass().await.expect("a pass");
 
@@ -163,10 +186,11 @@ async fn fail_in_a_client(folder: &Path) -> Vec<String> {
     let journal = SqliteJournal::open(folder.join("client.db")).await.expect("a journal");
     let client = Client::new(journal, Away).retry(idem::client::Retry::default().failures(1));
     let signing = client.clone().each_attempt("acme", |_| Err(error_of("each-attempt")));
-    let mut errors = Vec::new();
+    let draft = || Request::post("https://shop.test/charges").body("").expect("a request");
+    let hidden = client.clone().codec(Away).record("hidden", draft()).await;
+    let mut errors = vec![hidden.expect_err("the codec fails").to_string()];
     for (name, client) in [("sent", client), ("signed", signing)] {
-        let draft = Request::post("https://shop.test/charges").body("").expect("a request");
-        let intent = client.record(name, draft).await.expect("recorded");
+        let intent = client.record(name, draft()).await.expect("recorded");
         errors.extend(client.ask(&intent, "/keys").await.err().map(|error| error.to_string()));
         errors.extend(client.send(intent).await.err().map(|error| error.to_string()));
     }
@@ -208,9 +232,9 @@ async fn no_error_of_a_callback_gives_the_secret_of_its_url_away() {
     let errors = [fail_in_a_server(&world).await, fail_in_a_client(world.folder.path()).await].concat();
     let log = vec![String::from_utf8_lossy(&log.0.lock().expect("no panic")).into_owned()];
 
-    let job = ["call", "read", "data-layer", "job"];
+    let job = ["call", "batch", "void", "step", "read", "data-layer", "job"];
     let stored = ["handler", "service", "publisher", "refusing-publisher", "queued-job"];
-    let only_logged = ["reconciliation", "handler-reconciliation", "sender"];
+    let only_logged = ["reconciliation", "early-question", "handler-reconciliation", "sender"];
     let mut wrong = Vec::new();
     for (place, texts, callbacks) in [
         ("an error", errors, [&job[..], &["store", "journal", "sender", "each-attempt"]].concat()),
