@@ -1,6 +1,6 @@
 //! Searches the references, provider keys, results and responses of operations.
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet, slice};
 
 use idem_core::{
     admin::{Filter, Wanted},
@@ -50,7 +50,12 @@ impl Desk {
         };
         let mut matches: Vec<_> =
             waiting.into_iter().filter_map(|case| Some((reason(&case)?, case))).collect();
-        matches.sort_by_key(|(reason, _)| *reason);
+        let values_in = |case: &CaseFile| {
+            let references = references(case);
+            values.iter().filter(|value| references.iter().any(|it| has_words(it, value))).count()
+        };
+        // In an outage, many references share the amount of a line.
+        matches.sort_by_cached_key(|(reason, case)| (*reason, Reverse(values_in(case))));
         // A text that is one key or reference does not also mean the keys and accounts in it.
         let mut all = Matches::default();
         for (reason, case) in &matches {
@@ -81,12 +86,8 @@ impl Desk {
                 return Ok(Vec::new());
             }
         }
-        // An operation that has ended is found only by its whole reference, which one that waits may tell.
-        let wholes = found.cases.iter().flat_map(references).filter(|it| !readings.contains(it));
-        let wholes: BTreeSet<_> = wholes.filter(|it| has_words(it, plain)).collect();
-        for reference in wholes.iter().filter(|_| wholes.len() <= REFERENCES) {
-            found.add(Reason::PartOfReference, self.with_content(reference).await?);
-        }
+        let wholes = references_around(&readings, found);
+        found.add(Reason::PartOfReference, self.with_references(&wholes).await?);
         for reading in &readings {
             let cases = self.with_content(reading).await?;
             if !cases.is_empty() {
@@ -99,9 +100,19 @@ impl Desk {
             if let Some(key) = provider_key(value).filter(|_| !found.has(Reason::ProviderKey)) {
                 found.add(Reason::ProviderKey, self.ended_with(key).await?);
             }
+            let wholes = references_around(slice::from_ref(value), found);
+            found.add(Reason::Word, self.with_references(&wholes).await?);
             found.add(Reason::Word, self.with_content(value).await?);
         }
         Ok(values)
+    }
+
+    async fn with_references(&self, references: &BTreeSet<String>) -> Result<Vec<CaseFile>, Refused> {
+        let mut cases = Vec::new();
+        for reference in references.iter().filter(|_| references.len() <= REFERENCES) {
+            cases.extend(self.with_content(reference).await?);
+        }
+        Ok(cases)
     }
 
     async fn with_content(&self, text: &str) -> Result<Vec<CaseFile>, Refused> {
@@ -123,6 +134,13 @@ impl Desk {
         }
         Ok(Vec::new())
     }
+}
+
+/// Returns the references of the matches of which a text is only a part. An operation that has ended is found only by
+/// its whole reference, which one that waits may tell.
+fn references_around(readings: &[String], found: &Matches) -> BTreeSet<String> {
+    let has_text = |reference: &String| readings.last().is_some_and(|plain| has_words(reference, plain));
+    found.cases.iter().flat_map(references).filter(|it| has_text(it) && !readings.contains(it)).collect()
 }
 
 fn has_provider_key(record: &Record, keys: &[Uuid]) -> bool {

@@ -100,12 +100,12 @@ impl Matches {
                 let ids = [case.name(), record.operation.to_string()];
                 ids.iter().any(|id| readings.iter().any(|it| it.eq_ignore_ascii_case(id)))
             }
-            Some(Reason::Key | Reason::Reference) => {
+            // Any other value of a result may be there by chance, as a postcode is.
+            Some(Reason::Key | Reason::Reference | Reason::Content) => {
                 is_text(record.id.key().as_str())
                     || references(case).iter().any(|it| is_text(visible(it).trim()))
             }
             Some(Reason::ProviderKey) => readings.iter().any(|it| provider_key(it).is_some()),
-            Some(Reason::Content) => true,
             Some(Reason::Word | Reason::PartOfReference | Reason::Account | Reason::Twin) | None => false,
         }
     }

@@ -127,11 +127,12 @@ pub(super) async fn submit(
         let is_current = field(&fields, "version") == Some(&case.version());
         return show(frame, &case, false, &if is_current { fields } else { Fields::new() }).await;
     }
-    match field(&fields, "kind") {
+    let submitted = match field(&fields, "kind") {
         Some("stop") => stops::give(frame, &id, true, fields).await,
         Some("retry") => stops::give(frame, &id, false, fields).await,
         _ => decide(frame, &id, fields).await,
-    }
+    };
+    submitted.map_err(|failure| failure.about(&id))
 }
 
 async fn reveal(frame: Frame, id: &str) -> Page {

@@ -21,7 +21,20 @@ use crate::{
 pub(super) type Page = Result<Response, Failure>;
 
 /// A page that says why nothing was done.
-pub(super) struct Failure(Box<Frame>, Refused);
+pub(super) struct Failure {
+    frame: Box<Frame>,
+    refused: Refused,
+    /// The operation whose form has failed, as its address names it.
+    operation: Option<String>,
+}
+
+impl Failure {
+    /// Lets the page link to this operation, unless it is gone.
+    pub(super) fn about(self, operation: &str) -> Self {
+        let exists = !matches!(self.refused, Refused::NotFound(_));
+        Self { operation: exists.then(|| encoded(operation)), ..self }
+    }
+}
 
 pub(super) trait OrPage<T> {
     fn or_page(self, frame: &Frame) -> Result<T, Failure>;
@@ -29,7 +42,7 @@ pub(super) trait OrPage<T> {
 
 impl<T, E: Into<Refused>> OrPage<T> for Result<T, E> {
     fn or_page(self, frame: &Frame) -> Result<T, Failure> {
-        self.map_err(|error| Failure(frame.clone().into(), error.into()))
+        self.map_err(|error| Failure { frame: frame.clone().into(), refused: error.into(), operation: None })
     }
 }
 
@@ -50,9 +63,19 @@ pub(super) struct Unread {
     pub(super) text: String,
 }
 
+/// A [`Notice`] about the form of one operation, with a link to it.
+#[derive(Template)]
+#[template(path = "undecided.html")]
+struct Undecided {
+    frame: Frame,
+    title: &'static str,
+    text: String,
+    operation: String,
+}
+
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let Self(frame, refused) = self;
+        let Self { frame, refused, operation } = self;
         let (status, title) = status_and_title(&refused);
         let text = match missing_method(&refused) {
             Some(method) => format!(
@@ -61,7 +84,11 @@ impl IntoResponse for Failure {
             ),
             None => refused.to_string(),
         };
-        (status, page(&Notice { frame: *frame, title, text })).into_response()
+        let notice = match operation {
+            Some(operation) => page(&Undecided { frame: *frame, title, text, operation }),
+            None => page(&Notice { frame: *frame, title, text }),
+        };
+        (status, notice).into_response()
     }
 }
 

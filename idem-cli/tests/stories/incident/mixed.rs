@@ -287,7 +287,7 @@ async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_
                 let truth = match order % 2 {
                     _ if finding.starts_with("payment") => payment,
                     0 => refund,
-                    _ => "did not happen",
+                    _ => panic!("seed {seed}, {flags:?}: a reference has decided a denial: {finding}"),
                 };
                 assert!(finding.contains(truth), "seed {seed}, {flags:?}: {finding}\n{file}");
                 assert_eq!(finding.starts_with("payment"), flags.contains(&ABOUT_PAYMENTS), "{finding}");

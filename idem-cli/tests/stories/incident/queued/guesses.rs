@@ -9,7 +9,9 @@ use crate::incident::slips::NONE;
 on_both! {
     a_line_of_a_log_finds_each_waiting_operation_that_it_names
     a_line_of_a_log_opens_no_other_customers_operation
+    a_line_of_a_log_finds_the_payment_of_a_waiting_refund
     the_result_of_a_search_has_an_address_that_another_process_shows
+    the_filter_of_the_log_takes_a_reference_that_looks_like_an_id
     only_the_ticked_errors_of_a_group_are_discarded_and_each_is_logged
     a_decision_that_was_overtaken_is_named_and_typed_findings_come_back
     #[ignore = "needs a browser: `tests/verification/run browser`"]
@@ -70,8 +72,37 @@ async fn a_line_of_a_log_opens_no_other_customers_operation(it: Incident) {
     let listed = anna.sends("/find", &form("order=1043 amount=2999")).await;
     has(&listed, &["1 found", "the text has its whole reference"]);
     has(&anna.sends("/find", "text=4999").await, &["1 found", "only a part of its reference"]);
+    it.pay(3, json!({"id": "ch_3", "postcode": "7302"})).await.expect("paid");
+    has(&anna.sends("/find", "text=7302").await, &["1 found", "a result or its response has the text"]);
     for exact in ["2999", "order 7301, 4999 EUR", "order-1", &Incident::id(1).name(), &it.key(1)] {
         has(&anna.sends("/find", &form(exact)).await, &["Check this decision"]);
+    }
+}
+
+async fn a_line_of_a_log_finds_the_payment_of_a_waiting_refund(it: Incident) {
+    it.send(1, "order 7301, 4999 EUR", Some(json!("ch_1"))).await.expect("paid");
+    it.send(2, "order 7301, 4999 EUR", None).await;
+    it.tells(&["find", "failed order=7301"], 0, &[&Incident::id(1).name(), &Incident::id(2).name()]).await;
+}
+
+#[tokio::test]
+async fn the_operation_with_the_most_words_of_a_line_comes_first() {
+    let it = Incident::on_sqlite().await;
+    for order in 1..=5 {
+        it.send(order, &format!("order 730{order}, 4999 EUR"), None).await;
+    }
+    let found = it.json(&["find", "failed order=7303 amount=4999"]).await;
+    assert_eq!(found[0]["name"], Incident::id(3).name());
+}
+
+async fn the_filter_of_the_log_takes_a_reference_that_looks_like_an_id(it: Incident) {
+    let anna = Operator::at(&it, "anna", "0s").await;
+    for (order, reference) in [(1, "20270108"), (2, "0b9c41d2-5e0f-4c55-9d0e-6a1f7f0a2b11")] {
+        let filter = format!("operation={reference}");
+        assert_eq!(anna.leads_to("/decisions", &filter).await, "/decisions", "no address has the text");
+        it.send(order, reference, None).await;
+        it.reconcile(format!("key,status\n{},not done\n", it.key(order)), &["--yes"]).await;
+        has(&anna.sends("/decisions", &filter).await, &[&Incident::id(order).name(), "did not happen"]);
     }
 }
 
@@ -180,6 +211,18 @@ async fn a_decision_that_was_overtaken_is_named_and_typed_findings_come_back(it:
     has(&written, &["1 decision is written", &format!(r#"href="/operation/{name}""#), "invoice 2, 25 EUR"]);
     // A call that was found not done is still found by its reference.
     it.tells(&["find", "invoice 2"], 0, &[&name]).await;
+}
+
+#[tokio::test]
+async fn a_single_decision_that_was_overtaken_links_to_its_operation() {
+    let it = Incident::on_sqlite().await;
+    it.lose([1]).await;
+    let (anna, (path, version)) = (Operator::at(&it, "anna", "0s").await, it.page_of("order-1").await);
+    let finding = format!("version={version}&why=found&outcome+charge=happened&result+charge=ch_1");
+    let asked = anna.sends(&path, &finding).await;
+    it.reconcile(format!("key,status\n{},not done\n", it.key(1)), &["--yes"]).await;
+    let refused = anna.submits(&path, &asked, "confirmed", "").await;
+    has(&refused, &["Nothing was written", &format!(r#"href="{path}""#)]);
 }
 
 #[tokio::test]
