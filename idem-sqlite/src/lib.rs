@@ -22,6 +22,7 @@ mod copy;
 #[cfg(feature = "__test")]
 mod hooks;
 mod inbox;
+// `KeyStore` is implemented here, and `begin` and `complete` in its `operation_tx.rs`.
 mod keys;
 mod outbox;
 mod records;
