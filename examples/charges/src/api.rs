@@ -12,7 +12,7 @@ use axum::{
     middleware::{self, Next},
     response::{IntoResponse as _, Response},
 };
-use idem::{Engine, Idempotency, Operation, Policy, Problem, Reply, StoredResponse, service::Service};
+use idem::{Engine, Idempotency, Operation, Policy, Problem, Reply, Service};
 
 use super::gateway::{Charge, Gateway, GatewayError, Order};
 
@@ -36,7 +36,7 @@ pub(crate) fn routes(service: &mut Service<Gateway>, engine: Engine, lease: Dura
 /// charged. Retries then get 409 `in-doubt` until an operator has checked the gateway's ledger and decided.
 async fn charge(State(gateway): State<Gateway>, Json(order): Json<Order>) -> Result<Response, Problem> {
     let charge = gateway.charge(&order, None).await.map_err(|error| unavailable(&error))?;
-    Ok((StatusCode::CREATED, [(LOCATION, location(&charge))], Json(charge)).into_response())
+    Ok(created(charge))
 }
 
 /// Charges through a gateway that takes keys of its own.
@@ -57,15 +57,14 @@ async fn keyed_charge(
     // Both parts are needed, because two callers may choose the same key. An account is a number, so the colon is unambiguous.
     let gateway_key = format!("{}:{}", op.id().scope().as_str(), op.id().key().as_str());
     let charge = gateway.charge(&order, Some(&gateway_key)).await.map_err(|error| unavailable(&error))?;
-    Ok(op.complete(created(&charge)?).await?.into())
+    Ok(op.complete(created(charge)).await?)
 }
 
-/// The answer to a charge. An operator who decides by hand uses it too.
-pub(crate) fn created(charge: &Charge) -> Result<StoredResponse, idem::Error> {
-    Ok(StoredResponse::json(201, charge)?.header("location", location(charge)))
+fn created(charge: Charge) -> Response {
+    (StatusCode::CREATED, [(LOCATION, location(&charge))], Json(charge)).into_response()
 }
 
-fn location(charge: &Charge) -> String {
+pub(crate) fn location(charge: &Charge) -> String {
     format!("/charges/{}", charge.id)
 }
 

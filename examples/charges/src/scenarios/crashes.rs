@@ -3,7 +3,7 @@
 use std::{env, net::SocketAddr, time::Duration};
 
 use idem::{
-    BoxError, KeyId,
+    BoxError, KeyId, StoredResponse,
     admin::{Decided, Decision},
     store::Record,
 };
@@ -30,7 +30,8 @@ pub(crate) async fn killed_after_the_charge(world: &World) -> Outcome {
     intent.insist(server.address).await?.must_be(409, "in-doubt")?;
 
     let found = world.provider.find(&intent.order.reference).ok_or("no charge in the ledger")?;
-    decide(world, &intent, |_| Ok(Decision::Complete(api::created(&found)?))).await?;
+    let created = StoredResponse::json(201, &found)?.header("location", api::location(&found));
+    decide(world, &intent, |_| Ok(Decision::Complete(created))).await?;
 
     let got = intent.insist(server.address).await?.must_be(201, "")?;
     must(got.is_replay(), "the decided answer is replayed")?;

@@ -11,6 +11,7 @@ use axum::{
     Extension, Router,
     body::{Body, to_bytes},
     extract::{Request, State},
+    http::StatusCode,
 };
 use idem::{
     admin::Admin as _,
@@ -56,7 +57,7 @@ impl Bank {
 
 async fn charge(mut op: Operation, State(bank): State<Arc<Bank>>) -> Result<Reply, Problem> {
     op.effect("charge", Effect::keyed(HOUR * 6), async |key| bank.charge(key.hex()).await).await?;
-    Ok(op.complete(StoredResponse::new(201, "charged")?).await?.into())
+    Ok(op.complete((StatusCode::CREATED, "charged")).await?)
 }
 
 fn start(store: &MySqlStore, bank: &Arc<Bank>) -> (Router, Running) {
