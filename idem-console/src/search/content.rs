@@ -87,7 +87,9 @@ impl Desk {
             }
         }
         let wholes = references_around(&readings, found);
-        found.add(Reason::PartOfReference, self.with_references(&wholes).await?);
+        for reference in wholes.iter().filter(|_| wholes.len() <= REFERENCES) {
+            found.add(Reason::PartOfReference, self.with_content(reference).await?);
+        }
         for reading in &readings {
             let cases = self.with_content(reading).await?;
             if !cases.is_empty() {
@@ -96,23 +98,18 @@ impl Desk {
             }
         }
         let values = if wholes.is_empty() { values(text) } else { Vec::new() };
+        let wholes = values.iter().map(|value| references_around(slice::from_ref(value), found));
+        let wholes: BTreeSet<_> = wholes.filter(|it| it.len() <= REFERENCES).flatten().collect();
+        for reference in wholes.iter().take(REFERENCES) {
+            found.add(Reason::Word, self.with_content(reference).await?);
+        }
         for value in &values {
             if let Some(key) = provider_key(value).filter(|_| !found.has(Reason::ProviderKey)) {
                 found.add(Reason::ProviderKey, self.ended_with(key).await?);
             }
-            let wholes = references_around(slice::from_ref(value), found);
-            found.add(Reason::Word, self.with_references(&wholes).await?);
             found.add(Reason::Word, self.with_content(value).await?);
         }
         Ok(values)
-    }
-
-    async fn with_references(&self, references: &BTreeSet<String>) -> Result<Vec<CaseFile>, Refused> {
-        let mut cases = Vec::new();
-        for reference in references.iter().filter(|_| references.len() <= REFERENCES) {
-            cases.extend(self.with_content(reference).await?);
-        }
-        Ok(cases)
     }
 
     async fn with_content(&self, text: &str) -> Result<Vec<CaseFile>, Refused> {

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::matches::Matches;
-use crate::{Desk, Refused, lists::log::LogQuery, refused::refused, text::stored_error::is_operation_name};
+use crate::{Desk, Refused, refused::refused, text::stored_error::is_operation_name};
 
 impl Desk {
     /// Turns what the columns of the log show, or a key, into a subject that an address may have. The record may be
@@ -17,32 +17,19 @@ impl Desk {
             Err(Refused::NotFound(_)) => {}
             found => return Ok(found?.record.operation.to_string()),
         }
-        // The entries of a job without a record have only its name. But a reference may look like a name or an id.
-        let id = Uuid::try_parse(text.trim()).ok().map(|id| id.to_string());
-        let name = Some(text.trim().to_ascii_lowercase()).filter(|it| is_operation_name(it));
-        if let Some(subject) = id.or(name)
-            && self.is_in_log(&subject).await?
-        {
-            return Ok(subject);
-        }
+        // A reference comes first, since it may look like a name or an id.
         let found = Matches::of(self, text, false).await?;
         let exact = found.cases.iter().filter(|case| found.is_exact(case, text));
         match &exact.map(|case| case.record.operation.to_string()).collect::<Vec<_>>()[..] {
-            [] => Err(Refused::NotFound(text.to_owned())),
+            [] => {
+                // The entries of a job without a record have only its name.
+                let id = Uuid::try_parse(text.trim()).ok().map(|id| id.to_string());
+                let name = Some(text.trim().to_ascii_lowercase()).filter(|it| is_operation_name(it));
+                id.or(name).ok_or_else(|| Refused::NotFound(text.to_owned()))
+            }
             [only] => Ok(only.clone()),
             several => {
                 refused(format!("several records match; name one by its operation: {}", several.join(", ")))
-            }
-        }
-    }
-
-    async fn is_in_log(&self, subject: &str) -> Result<bool, Refused> {
-        let mut query = LogQuery { subject: subject.to_owned(), ..LogQuery::default() };
-        loop {
-            let log = self.log(&query, 1).await?;
-            match log.next {
-                Some(cursor) if log.lines.is_empty() => query.cursor = cursor,
-                Some(_) | None => return Ok(!log.lines.is_empty()),
             }
         }
     }

@@ -53,5 +53,13 @@ pub(super) async fn filter(Extension(frame): Extension<Frame>, Form(fields): For
         "" => String::new(),
         text => frame.desk.subject_in_log(text).await.or_page(&frame)?,
     };
+    if !operation.is_empty() {
+        let query = LogQuery { by: by.to_owned(), subject: operation.clone(), cursor: String::new() };
+        let log = frame.desk.log(&query, 1).await.or_page(&frame)?;
+        // A text that only looks like a name or an id must not reach an address.
+        if log.lines.is_empty() {
+            return Ok(page(&LogPage { frame, by, operation: &operation, is_first: true, log }));
+        }
+    }
     Ok(Redirect::to(&link(&frame, by, &operation, "")).into_response())
 }

@@ -100,6 +100,7 @@ async fn the_filter_of_the_log_takes_a_reference_that_looks_like_an_id(it: Incid
     for (order, reference) in [(1, "20270108"), (2, "0b9c41d2-5e0f-4c55-9d0e-6a1f7f0a2b11")] {
         let filter = format!("operation={reference}");
         assert_eq!(anna.leads_to("/decisions", &filter).await, "/decisions", "no address has the text");
+        it.tells(&["log", "--operation", reference], 0, &["No entry matches"]).await;
         it.send(order, reference, None).await;
         it.reconcile(format!("key,status\n{},not done\n", it.key(order)), &["--yes"]).await;
         has(&anna.sends("/decisions", &filter).await, &[&Incident::id(order).name(), "did not happen"]);
