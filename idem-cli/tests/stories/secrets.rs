@@ -115,7 +115,7 @@ async fn payout(mut op: Operation, store: PostgresStore, callback: String) -> Re
         "void" => {
             let lost = async |_| Err::<(), _>(Fault::unknown("lost"));
             op.effect("hold", Effect::keyed(Duration::from_hours(6)), lost).await.expect_err("it is open");
-            op.void("hold", async |_| Err(Fault::unknown(error))).await?
+            op.void("hold", async |_| Err::<(), _>(Fault::unknown(error))).await?;
         }
         "step" => store.step(&mut op, "book", async |_| Err(error)).await?,
         "read" => op.record_with("rate", async || Err(error)).await?,
