@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::{extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
-use idem::{Effect, Operation, Problem, Reply, StoredResponse};
+use idem::{Effect, Fault, Operation, Problem, Reply, StoredResponse, engine::EffectName};
 
 use crate::{
     backend::Backend,
@@ -13,7 +13,7 @@ use crate::{
 const A_DAY: Effect = Effect::keyed(Duration::from_hours(24));
 
 /// In the data of 0.1.11, the claim of a key that begins with `first` has carried the start record of its call.
-pub(crate) const REQUESTS: [(&str, Trouble); 10] = [
+pub(crate) const REQUESTS: [(&str, Trouble); 12] = [
     ("firstcharge-claimed", Trouble::Crash("start")),
     ("firstcharge-in-charge", Trouble::Crash("charge")),
     ("firstmail-claimed", Trouble::Crash("start")),
@@ -24,6 +24,8 @@ pub(crate) const REQUESTS: [(&str, Trouble); 10] = [
     ("settled-finished", Trouble::Crash("end")),
     ("settled-finished-and-failed", Trouble::Timeout("end")),
     ("export-not-kept", Trouble::None),
+    ("rent-tried", Trouble::None),
+    ("rent-given-up", Trouble::Crash("refund")),
 ];
 
 pub(crate) async fn charge<S: Backend>(op: Operation, State(shop): State<Shop<S>>) -> Result<Reply, Problem> {
@@ -49,6 +51,19 @@ async fn call<S: Backend>(
     let result: String = op.effect(name, effect, |key| shop.call(name, key)).await?;
     shop.reach("end").await.map_err(|_| std::io::Error::other("out of order"))?;
     Ok(op.complete(StoredResponse::json(201, &result)?).await?.into())
+}
+
+/// Its call is always refused. That leaves the note `tried`, and at its age the mark of giving up.
+pub(crate) async fn rent<S: Backend>(
+    mut op: Operation,
+    State(shop): State<Shop<S>>,
+) -> Result<Reply, Problem> {
+    let minutes = if op.id().key().as_str().ends_with("tried") { 5 } else { 0 };
+    op.effect("charge", A_DAY, |key| shop.call("charge", key)).await?;
+    let name = EffectName::new("create").give_up_after(Duration::from_mins(minutes), &"no server".to_owned());
+    let created = op.effect(name, A_DAY, async |_| Err(Fault::not_done("refused"))).await?;
+    let refund = op.effect("refund", A_DAY, |key| shop.call("refund", key)).await?;
+    Ok(op.complete(StoredResponse::json(410, &(created, refund))?).await?.into())
 }
 
 /// An event stream is never kept.

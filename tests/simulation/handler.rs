@@ -260,7 +260,7 @@ impl App {
     }
 }
 
-/// The result of a call that the worker has given up. The handler treats it as a decline.
+/// The result of a call that was given up. The handler treats it as a decline.
 const GIVEN_UP: &str = "given up";
 
 struct Run<'a> {
@@ -369,7 +369,7 @@ impl Run<'_> {
         let (app, order, kind) = (self.app, self.order, calls[0].kind);
         let name = |call: &Call| {
             let mut name = EffectName::from(call.number.to_string());
-            if app.story.on.has(F::GiveUps) && kind != Kind::Repeatable {
+            if app.story.on.has(F::GiveUps) && kind != Kind::Repeatable && calls.len() == 1 {
                 name = name.give_up_after(Duration::from_mins(5), &GIVEN_UP.to_owned());
             }
             let is_large = app.story.purchases[order.key.purchase].is_large;

@@ -27,7 +27,7 @@ pub(super) struct Stage(watch::Sender<State>);
 pub(super) struct Seen {
     /// The points of the first request.
     pub(super) points: Vec<Point>,
-    /// The calls of that request that the worker may give up: how many calls come first, and from which age on.
+    /// The calls of that request that may be given up: how many calls come first, and from which age on.
     pub(super) give_ups: Vec<(usize, Duration)>,
     pub(super) ledger: Vec<Entry>,
     /// The fault in words, once it has happened.

@@ -10,8 +10,9 @@ use std::{
 };
 
 use idem::{
-    Effect, Engine, Job, JobName, Operation, Scope,
+    Effect, Engine, Fault, Job, JobName, Operation, Scope,
     admin::{self, Decided},
+    engine::EffectName,
     outbox::{OutboxStore, Relay},
     store::Record,
     worker::Worker,
@@ -47,6 +48,8 @@ on_this_store! {
     jobs_that_a_clean_stop_has_dropped_or_an_operator_has_retried_resume_together
     jobs_that_have_failed_resume_together_and_are_never_stopped
     an_erased_job_that_had_failed_after_a_call_does_not_pass_for_done
+    a_job_that_has_dropped_its_transaction_keeps_its_tries
+    a_job_whose_call_keeps_being_refused_gives_up_at_its_age
 }
 
 async fn record(shop: &Shop<impl TestStore>) -> Record {
@@ -311,7 +314,7 @@ async fn a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_wor
         let killer =
             Job::new(&Engine::new(shop.store.clone()), "killer", async move |mut op: Operation, (): ()| {
                 let call = async |_| match own.fetch_add(1, SeqCst) {
-                    0 if returns_first => Err::<(), _>(idem::Fault::unknown("500")),
+                    0 if returns_first => Err::<(), _>(Fault::unknown("500")),
                     _ => pending().await,
                 };
                 Ok(op.effect("pay", Effect::keyed(Duration::from_hours(24)), call).await?)
@@ -417,4 +420,40 @@ async fn an_erased_job_that_had_failed_after_a_call_does_not_pass_for_done<S: Te
     shop.relay().pass().await.unwrap();
     assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Ended, Dead], 2));
     assert!(matches!(shop.payout.run("failed", 2).await, Err(idem::JobError::Expired)));
+}
+
+async fn a_job_that_has_dropped_its_transaction_keeps_its_tries<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
+    let (store, runs) = (shop.store.clone(), Arc::new(AtomicUsize::new(0)));
+    let job = Job::new(&Engine::new(store.clone()), "fee", async move |mut op: Operation, (): ()| {
+        op.effect("quote", Effect::repeatable(), async |_| Ok(())).await?;
+        if runs.fetch_add(1, SeqCst) == 0 {
+            drop(store.begin(op).await?);
+        }
+        Ok(())
+    });
+    shop.emit(name_of(&job).message("a", ()).unwrap()).await;
+    let relay = shop.relay().job(&job);
+    relay.pass().await.unwrap();
+    assert_eq!(shop.states().await, [Waits { tries: 1 }]);
+    shop.later(&relay).await;
+    assert_eq!(shop.states().await, [Ended]);
+}
+
+async fn a_job_whose_call_keeps_being_refused_gives_up_at_its_age<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
+    let job = Job::new(&Engine::new(shop.store.clone()), "fee", async |mut op: Operation, (): ()| {
+        let name = EffectName::new("charge").give_up_after(Duration::from_mins(5), &"given up".to_owned());
+        Ok(op.effect(name, KEYED, async |_| Err(Fault::not_done("429"))).await?)
+    });
+    let (relay, _worker) = (shop.relay().job(&job), Worker::new(&shop.store).job(&job));
+    shop.emit(name_of(&job).message("a", ()).unwrap()).await;
+    for tries in 1..=2 {
+        relay.pass().await.unwrap();
+        assert_eq!(shop.states().await, [Waits { tries }]);
+        shop.elapse(Duration::from_mins(3)).await;
+    }
+    relay.pass().await.unwrap();
+    assert_eq!(shop.states().await, [Ended]);
+    assert_eq!(job.run("a", ()).await.unwrap(), "given up");
 }

@@ -121,7 +121,8 @@ mod handlers {
 
 mod abandoned {
     use idem::{
-        Engine,
+        Engine, Fault,
+        engine::ProviderKey,
         service::Service,
         testing::{MemoryHarness, Trial},
     };
@@ -130,6 +131,33 @@ mod abandoned {
     use crate::rig::Checked;
 
     handlers_of!("worker");
+
+    async fn ask(what: &str, key: ProviderKey) -> Result<String, Fault> {
+        call(what, &key.hex()).await.map_err(|error| match error {
+            ProviderError::Refused => Fault::not_done(error),
+            error => Fault::unknown(error),
+        })
+    }
+
+    #[tokio::test]
+    async fn a_server_is_delivered_or_its_charge_is_refunded() {
+        let mut refunds = 0;
+        crash_test(memory().await, async |trial| {
+            let (bank, engine) = (install(trial.provider("bank")), trial.engine());
+            let mut service = Service::without_outbox(&engine, &trial.harness().store(), ());
+            let app = service.route("POST /", idem(trial).resumable(rent_a_server));
+            trial.start(service);
+            if trial.send(&app, &request("{}")).await.status() == 201 {
+                assert_eq!(bank.ledger(), ["charge", "create"]);
+            } else {
+                assert_eq!(bank.ledger(), ["charge", "refund bank_1"]);
+                refunds += 1;
+            }
+            Ok(())
+        })
+        .await;
+        assert_eq!(refunds, 1, "one trial lets the deadline pass");
+    }
 
     async fn pays_its_account(trial: &Trial<MemoryHarness>, app: &Router) -> Checked {
         let mut request = request("5");
