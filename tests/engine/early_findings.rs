@@ -10,7 +10,7 @@ use std::{
 
 use axum::{Router, http::Request, routing::post};
 use idem::{
-    Effect, Engine, Fault, Idempotency, Job, MemoryStore, Operation, Problem, Scope,
+    Effect, Engine, Fault, Idempotency, Job, MemoryStore, Operation, Policy, Problem, Scope,
     admin::Admin as _,
     engine::EffectName,
     memory::ManualClock,
@@ -146,6 +146,28 @@ async fn did_not_happen_counts_only_after_the_grace_period() {
     }
     assert!((2..15).contains(&bank.questions.load(SeqCst)), "{:?}", bank.questions);
     assert!(renewals.tick().await, "the early questions have delayed the one that counts");
+}
+
+#[tokio::test(start_paused = true)]
+async fn did_not_happen_counts_only_after_the_largest_delay_of_a_provider() {
+    for (is_early, grace, due) in [(true, None, 600), (false, None, 600), (false, Some(30), 30)] {
+        let (clock, bank) = (ManualClock::new(), Bank::that_charges(false));
+        let (store, state) = (MemoryStore::with_clock(clock.clone()), bank.clone());
+        let engine = Engine::new(store.clone());
+        let work = async move |mut op: Operation, ()| Ok(state.charge(&mut op, ONCE).await?);
+        let slow = Policy::default().provider_max_delay(Duration::from_mins(10));
+        let job = Job::new(&engine, "payout", work.clone()).policy(slow);
+        let mut worker = Worker::new(&store).job(&job).job(&Job::new(&engine, "renewal", work));
+        if let Some(seconds) = grace {
+            worker = worker.grace(SECOND * seconds);
+        }
+        let renewals = Renewals { worker: bank.asked_by(worker, is_early), clock, job };
+        assert!(renewals.job.run(1, ()).await.is_err());
+        for second in 0..due {
+            assert!(!renewals.tick().await, "at {second} s");
+        }
+        assert!(renewals.tick().await);
+    }
 }
 
 #[tokio::test(start_paused = true)]

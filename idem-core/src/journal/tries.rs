@@ -123,9 +123,9 @@ impl Journal {
 }
 
 const LEFT: &str = "the worker has given up, because ";
-const REFUSED: &str = "the work has refused the request after a step or an effect, and its transaction is rolled \
-    back; refuse with `tx.complete`, and release any reservation there; `idem retry` would carry the request out \
-    if the refusal has gone, so end it with `idem answer`";
+const REFUSED: &str = "the work has refused the request or forgotten its commit after a step or an effect, and its \
+    transaction is rolled back; refuse with `tx.complete`, and release any reservation there; `idem retry` \
+    would carry the request out if the refusal has gone, so end it with `idem answer`";
 const REFUSED_AFTER_CALL: &str =
     "the work still refuses the request after `Worker::max_age`, although money may have moved";
 

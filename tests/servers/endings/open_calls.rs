@@ -1,6 +1,6 @@
 //! Nothing ends, and nothing else pays, while a call is open.
 
-use idem::{Effect, Engine, Job, Operation, error::ErrorKind};
+use idem::{Effect, Engine, Job, Operation, error::ErrorKind, outbox::Message};
 use idem_test_kit::{Mood, OperationTx as _, on_both, shop::KEYED};
 
 use crate::shop::{Shop, Store, Through};
@@ -8,6 +8,7 @@ use crate::shop::{Shop, Store, Through};
 on_both! {
     no_status_ends_a_request_over_an_open_call,
     a_job_does_not_end_as_not_paid_over_its_charge,
+    no_step_and_no_recorded_value_keeps_an_open_call_as_not_paid,
     no_second_provider_is_called_after_an_unknown_outcome,
     a_second_provider_is_called_after_a_refusal_or_a_void,
 }
@@ -44,6 +45,27 @@ async fn a_job_does_not_end_as_not_paid_over_its_charge<S: Store>() {
     shop.set_mood(Mood::Pays);
     assert!(job.run(1, ()).await.unwrap());
     assert_eq!(shop.bank.ledger(), ["charge"]);
+}
+
+async fn no_step_and_no_recorded_value_keeps_an_open_call_as_not_paid<S: Store>() {
+    for is_step in [true, false] {
+        let shop = Shop::<S>::open(async move |mut op, shop| {
+            let is_paid = shop.call(&mut op, "charge", KEYED).await.is_ok();
+            let is_paid = if is_step {
+                shop.store.emit_in_step(&mut op, "book", Message::json("booked", &is_paid)?, is_paid).await?
+            } else {
+                op.record("is paid", is_paid).await?
+            };
+            shop.book(op, Through::Operation, if is_paid { 201 } else { 402 }).await
+        })
+        .await;
+        shop.set_mood(Mood::HidesPayment);
+        assert_eq!(shop.send().await, None);
+        shop.set_mood(Mood::Pays);
+        assert_eq!((shop.send().await, shop.bank.ledger().len()), (Some(201), 1), "a step: {is_step}");
+        let messages = shop.store.numbers("SELECT count(*) FROM idempotency_key_outbox").await;
+        assert_eq!(messages, [i64::from(is_step)]);
+    }
 }
 
 async fn no_second_provider_is_called_after_an_unknown_outcome<S: Store>() {

@@ -13,6 +13,8 @@ use crate::shop::{Handled, Shop, Store, Through};
 on_both! {
     a_refusal_after_a_repeatable_call_is_final,
     a_refusal_after_a_step_is_left_to_a_person,
+    a_redirect_after_a_step_is_left_to_a_person,
+    a_charge_is_booked_once_its_redirect_has_gone,
     a_refusal_after_a_failed_write_set_is_left_to_a_person,
     a_refusal_after_a_call_that_was_not_done_is_left_to_a_person,
     a_refusal_that_has_skipped_a_step_stays_blocked,
@@ -69,6 +71,41 @@ async fn a_refusal_after_a_step_is_left_to_a_person<S: Store>() {
         }
         assert_eq!((shop.state().await, shop.debits().await), ("201".to_owned(), 1));
     }
+}
+
+/// Like [`debit`], but sends the customer back to the cart.
+async fn debit_or_redirect<S: Store>(op: Operation, shop: &Shop<S>) -> Handled {
+    if shop.refuses() {
+        drop(shop.store.begin(op).await?);
+        return Ok(StoredResponse::new(303, "")?.header("location", "/cart").into());
+    }
+    shop.book(op, Through::Transaction, 201).await
+}
+
+async fn a_redirect_after_a_step_is_left_to_a_person<S: Store>() {
+    let shop = Shop::<S>::open(async |mut op, shop| {
+        shop.step(&mut op, "note attempt").await?;
+        debit_or_redirect(op, &shop).await
+    })
+    .await;
+    assert_eq!((refuse_and_top_up(&shop).await, shop.debits().await), (None, 0));
+    assert_eq!(shop.state().await, "stopped");
+
+    // The way out for a handler that had forgotten its commit.
+    shop.shows(&["forgotten", "`idem retry` would carry the request out"]).await;
+    let decided = Decided::new("operator", "the handler is corrected").unwrap();
+    admin::retry(&shop.store, &shop.record().await, &decided).await.unwrap();
+    shop.work().await;
+    assert_eq!((shop.state().await, shop.debits().await), ("201".to_owned(), 1));
+}
+
+async fn a_charge_is_booked_once_its_redirect_has_gone<S: Store>() {
+    let shop = Shop::<S>::open(async |mut op, shop| {
+        shop.call(&mut op, "charge", KEYED).await?;
+        debit_or_redirect(op, &shop).await
+    })
+    .await;
+    assert_eq!((refuse_and_top_up(&shop).await, shop.debits().await), (None, 1));
 }
 
 async fn a_refusal_after_a_failed_write_set_is_left_to_a_person<S: Store>() {
