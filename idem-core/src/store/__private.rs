@@ -18,7 +18,7 @@ pub use crate::{
         store_wait::TransactionWait,
         transaction::{StepTransaction, run_step},
     },
-    values::error_text::ErrorText,
+    values::{error_text::ErrorText, url_secrets::without_secrets},
 };
 pub use mounts::check_mount;
 #[cfg(not(all(test, idem_schedules)))]

@@ -2,7 +2,7 @@
 
 /// Cuts the user, the password and the query of each URL, since clients quote the URL in their errors. An HTTP
 /// URL loses its path too, which is the secret of many webhooks.
-pub(crate) fn without_secrets(text: &str) -> String {
+pub fn without_secrets(text: &str) -> String {
     let words = text.split_inclusive(|it: char| it.is_whitespace() || it == '"').map(|word| {
         let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
         // A query may have these marks too, so they end the URL only at the end of the word.

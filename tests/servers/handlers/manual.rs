@@ -22,6 +22,7 @@ mod jobs;
 mod one_at_a_time;
 mod receipt;
 mod transactions;
+mod transfer;
 mod without_faults;
 
 use std::{cell::RefCell, fmt::Display};

@@ -59,6 +59,17 @@ fn the_compiler_names_the_correction_of_a_mistake_in_a_service() {
     }
 }
 
+#[test]
+fn the_compiler_leads_from_a_result_in_complete_to_a_step() {
+    let said = messages("misuse");
+    for correction in [
+        "ErrWouldCommitTheRowsSoMakeThatWorkAStepAndAfterAChargeSeeRefundsInHandlersMd",
+        "make that work a step, whose error rolls it back, and after a charge follow",
+    ] {
+        assert!(said.contains(correction), "{correction}");
+    }
+}
+
 /// Every mark in this folder, `//~ E0000`. It is at the end of the wrong line, or alone on the line before.
 fn marked() -> BTreeSet<Error> {
     let mut marks = BTreeSet::new();

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use idem::{BoxError, Effect, Operation, PostgresStore, StoredResponse, engine::Completed, outbox::Message};
+use axum::{Json, http::StatusCode};
+use idem::{
+    BoxError, Effect, Operation, PostgresStore, Problem, Reply, StoredResponse, engine::Completed,
+    outbox::Message,
+};
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(24));
 
@@ -76,4 +80,54 @@ pub(crate) async fn message_outside_a_transaction(store: PostgresStore) -> Resul
     let mut tx = store.pool().acquire().await?;
     store.outbox().add(&mut tx, Message::json("customer.renamed", &1)?).await?; //~ E0308
     Ok(())
+}
+
+async fn transfer() -> Result<Json<u32>, Problem> {
+    Err(Problem::new(StatusCode::PAYMENT_REQUIRED, "Not enough funds"))
+}
+
+/// The compiler reports only one type that it cannot infer in a function, so each case has its own.
+mod a_result_whose_err_would_commit_its_rows {
+    use idem::{postgres, sqlite};
+
+    use super::*;
+
+    async fn on_postgres(tx: postgres::OperationTx) -> Result<Reply, Problem> {
+        #[cfg(misuse)]
+        return Ok(tx.complete(transfer().await).await?); //~ E0283
+        #[cfg(not(misuse))]
+        Ok(tx.complete(transfer().await?).await?)
+    }
+
+    async fn on_sqlite(tx: sqlite::OperationTx) -> Result<Reply, Problem> {
+        #[cfg(misuse)]
+        return Ok(tx.complete(transfer().await).await?); //~ E0283
+        #[cfg(not(misuse))]
+        Ok(tx.complete(transfer().await?).await?)
+    }
+
+    async fn after_headers(rows: postgres::WriteSet) -> Result<Reply, Problem> {
+        #[cfg(misuse)]
+        return Ok(rows.complete(([("location", "/7")], transfer().await)).await?); //~ E0283
+        #[cfg(not(misuse))]
+        Ok(rows.complete(([("location", "/7")], transfer().await?)).await?)
+    }
+
+    async fn after_a_status_and_headers(rows: sqlite::WriteSet) -> Result<Reply, Problem> {
+        #[cfg(misuse)]
+        return Ok(rows.complete((StatusCode::OK, [("location", "/7")], transfer().await)).await?); //~ E0283
+        #[cfg(not(misuse))]
+        Ok(rows.complete((StatusCode::OK, [("location", "/7")], transfer().await?)).await?)
+    }
+
+    async fn with_a_named_body(tx: sqlite::OperationTx) -> Result<Reply<Json<u32>>, Problem> {
+        #[cfg(misuse)]
+        return Ok(tx.complete(transfer().await).await?); //~ E0277
+        #[cfg(not(misuse))]
+        Ok(tx.complete(Err(Problem::new(StatusCode::PAYMENT_REQUIRED, "Declined"))).await?)
+    }
+
+    async fn but_an_operation_has_no_rows(op: Operation) -> Result<Reply, Problem> {
+        Ok(op.complete(transfer().await).await?)
+    }
 }

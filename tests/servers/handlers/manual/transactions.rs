@@ -108,8 +108,8 @@ mod readme_on_postgres {
             let store = tables(trial, "CREATE TABLE orders (item text, charge text)").await;
             let bank = trial.provider("bank");
             install(bank.clone());
-            let app = app(trial, &store, |op, store| charge(op, State(store), Json("a book".to_owned())));
-            assert_eq!(trial.send(&app, &request("{}")).await.status(), 201);
+            let app = Router::new().route("/", post(idem(trial).resumable(charge))).with_state(store.clone());
+            assert_eq!(trial.send(&app, &request(r#""a book""#)).await.status(), 201);
             assert_eq!((bank.ledger().len(), number(&store, "SELECT count(*) FROM orders").await), (1, 1));
             Ok(())
         });
