@@ -162,12 +162,27 @@ async fn no_job_begins_after_the_signal() -> Result {
 }
 
 #[tokio::test]
-async fn a_second_signal_ends_the_wait() -> Result {
+async fn a_repeated_sigterm_abandons_no_charge() -> Result {
+    for framework in FRAMEWORKS {
+        let (mut server, _client) = Charging::start(framework).await?;
+        for _ in 0..3 {
+            server.signal("TERM").await?;
+            // A server that took this signal for a second wish would end meanwhile.
+            sleep(Duration::from_millis(300)).await;
+        }
+        server.call.write_u8(7).await?;
+        assert_eq!(server.orders_at_exit().await?, 1, "{framework}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_further_ctrl_c_ends_the_wait() -> Result {
     for framework in FRAMEWORKS {
         let (mut server, _client) = Charging::start(framework).await?;
         // A signal that follows at once counts as a copy.
         while server.process.try_wait()?.is_none() {
-            server.signal("TERM").await?;
+            server.signal("INT").await?;
             sleep(Duration::from_millis(200)).await;
         }
         assert_eq!(server.orders_at_exit().await?, 0, "{framework}");
