@@ -5,10 +5,13 @@
 
 use std::net::IpAddr;
 
-use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::{
+    ConnectOptions as _,
+    postgres::{PgConnectOptions, PgSslMode},
+};
 
 pub(crate) const SKIPPED: &str = "the store's connections are not encrypted, and the host is not this machine: turn on \
-    the feature tls-rustls of idem-keys, or a TLS feature of sqlx 0.9, and put sslmode=require into the URL. On a \
+    the feature tls-rustls of idem-keys, or a TLS feature of sqlx 0.9, and put sslmode=verify-full into the URL. On a \
     network that you trust, such as that of a Compose file, put sslmode=disable there";
 
 pub(crate) fn is_skipped(options: &PgConnectOptions) -> bool {
@@ -28,8 +31,20 @@ fn skips_tls_unasked(options: &PgConnectOptions) -> bool {
 /// A local proxy, such as that of Cloud SQL, encrypts the rest of the way itself.
 pub(crate) fn is_local(options: &PgConnectOptions) -> bool {
     let host = options.get_host();
-    let is_socket = options.get_socket().is_some() || host.starts_with('/');
-    is_socket || host.eq_ignore_ascii_case("localhost") || is_loopback(host.trim_matches(['[', ']']))
+    if options.get_socket().is_some() || host.starts_with('/') {
+        return true;
+    }
+    match hostaddr(options) {
+        Some(address) => is_loopback(&address),
+        None => host.eq_ignore_ascii_case("localhost") || is_loopback(host.trim_matches(['[', ']'])),
+    }
+}
+
+/// Returns the address to which the driver connects in place of the host. Only its URL shows that, and making the URL
+/// panics for some hosts and users.
+fn hostaddr(options: &PgConnectOptions) -> Option<String> {
+    let url = options.clone().host("localhost").username("").to_url_lossy();
+    url.query_pairs().find(|(name, _)| name == "hostaddr").map(|(_, address)| address.into_owned())
 }
 
 fn is_loopback(address: &str) -> bool {

@@ -2,6 +2,8 @@
 //!
 //! Whether sqlx has TLS depends on the features of the build. With `sslmode=allow` it uses none in any build.
 
+use std::net::IpAddr;
+
 use idem_postgres::{Hosts, PostgresStore};
 use idem_test_support::{Pooler, postgres};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
@@ -13,7 +15,10 @@ use crate::rig::pool_to;
 const HOST: &str = "0.0.0.0";
 
 fn assert_remedy(text: &str) {
-    assert!(["not encrypted", "tls-rustls", "sslmode=disable"].iter().all(|it| text.contains(it)), "{text}");
+    assert!(
+        ["not encrypted", "tls-rustls", "verify-full", "sslmode=disable"].iter().all(|it| text.contains(it)),
+        "{text}"
+    );
 }
 
 async fn refuses(options: PgConnectOptions) -> bool {
@@ -39,6 +44,19 @@ async fn a_start_is_refused_only_for_clear_text_that_leaves_the_machine_unasked(
         for host in ["127.0.0.1", "localhost"] {
             assert!(!refuses(plain.clone().host(host)).await, "a proxy on {host}");
         }
+    }
+}
+
+#[tokio::test]
+async fn the_address_to_which_the_driver_connects_counts_and_not_the_name() {
+    let rig = shop(postgres()).await;
+    let to = |host, address: &str| {
+        let address: IpAddr = address.parse().unwrap();
+        rig.database.options().ssl_mode(PgSslMode::Allow).host(host).hostaddr(address)
+    };
+    assert!(refuses(to("localhost", HOST)).await);
+    for host in ["db.test", "::1"] {
+        assert!(!refuses(to(host, "127.0.0.1")).await, "{host}");
     }
 }
 
