@@ -159,7 +159,8 @@ impl Problem {
     /// Does not store this 4xx, so that the client can correct its request and send it with the same key.
     ///
     /// Use it for a check that comes before all effects and steps; recorded values do not count. Later it
-    /// changes nothing, and the problem is final like any 4xx. In a handler that runs at most once, it is
+    /// changes nothing, not even inside the first step, and the problem is final like any 4xx. If a step finds something
+    /// only busy, return a 503, after which the client retries with the same key. In a handler that runs at most once, it is
     /// your promise that nothing was done. If an earlier attempt got a 5xx, the key stays bound to its
     /// request.
     ///

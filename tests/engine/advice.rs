@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use idem::{
     BoxError, Effect, Engine, Fault, Job, MemoryStore, Operation,
     error::{StoreError, StoreErrorKind},
+    store::transaction::Step,
 };
 
 /// Runs a job that fails with the text of this error, and checks that its last clause is left out.
@@ -47,6 +48,16 @@ async fn the_advice_of_an_effect_and_of_a_read_is_dropped() {
         op.record_with("read", read).await.expect_err("it fails").to_string()
     })
     .await;
+}
+
+#[tokio::test]
+async fn the_error_of_a_step_is_a_whole_sentence_without_its_advice() {
+    let job = Job::new(&Engine::new(MemoryStore::new()), "job", async |mut op: Operation, (): ()| {
+        let Step::<()>::Begun(step) = op.join_step("reserve").await? else { unreachable!("it is new") };
+        Err::<(), BoxError>(step.not_done("sold out".into()).into())
+    });
+    let text = job.run(1, ()).await.expect_err("it fails").to_string();
+    assert!(text.contains("rolled back, and `Error::downcast` returns its error: sold out"), "{text}");
 }
 
 #[tokio::test]
