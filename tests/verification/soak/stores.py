@@ -16,6 +16,7 @@ from urllib.parse import urljoin
 from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
 from cluster import BIN
+from pages import without_gaps
 from servers import Server
 from system import run, until
 
@@ -151,7 +152,7 @@ class Sqlite(Store):
 
     async def check_idle(self, orders: int) -> None:
         await until("an idle service to empty its log", lambda: not Path(f"{self.file}-wal").stat().st_size)
-        if left := self.file.read_bytes().count(b"confidential"):
+        if left := without_gaps(self.file).count(b"confidential"):
             raise RuntimeError(f"{left} swept answers can be read in the file")
         if (found := self.count_orders(Path(shutil.copy(self.file, self.folder / "copy.db")))) != orders:
             raise RuntimeError(f"a copy of the idle file has {found} of {orders} orders")
