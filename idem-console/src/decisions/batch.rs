@@ -13,6 +13,7 @@ use crate::{
     decisions::{problem::Problem, result_shape::Known, ruling::HANDLER_DID_NOTHING},
     lists::operations::Line,
     refused::refused,
+    text::format::counted,
 };
 
 /// The cells of a row that decide, each for a column of the preview.
@@ -140,6 +141,16 @@ impl Desk {
 }
 
 impl Proposal {
+    /// Counts the results that are `null` in a sentence, since each may turn a payment into a decline.
+    pub(crate) fn nulls(all: &[Self]) -> Option<String> {
+        let results = all.iter().flat_map(|it| &it.ruling.results);
+        let count = results.filter(|(_, result)| result == "null").count();
+        (count > 0).then(|| {
+            let results = counted(count, "result is", "results are");
+            format!("{results} null, which is only for a decline or for a call that returns nothing.")
+        })
+    }
+
     /// Whether a call will be made again, which moves money twice if the finding is wrong.
     pub(crate) fn repeats(&self) -> bool {
         self.ruling.results.len() < self.case.open().len()

@@ -22,6 +22,10 @@ use crate::{
 /// Among so many earlier results, most variants occur.
 const SAMPLE: u32 = 100;
 
+/// Even if all earlier results were `null`, they may all have been declines.
+const MISSING: &str = "is missing: give what the call has returned, such as the id of its charge. The result null \
+    is only for a decline or for a call that returns nothing";
+
 const BARE_NULL: &str = "is a bare null, and no earlier result was null. For the text, write \"null\" with its \
     quotes. For none, as after a decline, decide only those operations in a pass of their own, each with all its \
     open calls, and say that the result is JSON of any type";
@@ -138,13 +142,7 @@ pub(crate) fn value(
     let refused = |why: String| Refused::Decision(format!("the result of {effect} {why}"));
     let text = &*sanitize::result(text).map_err(refused)?;
     if text.is_empty() {
-        // An effect without a result.
-        let is_usual = known.iter().any(Value::is_null);
-        return if is_usual {
-            Ok(RawValue::NULL.to_owned())
-        } else {
-            Err(refused("is missing: give it, since the handler needs it to continue".to_owned()))
-        };
+        return Err(refused(MISSING.to_owned()));
     }
     let json = RawValue::from_string(text.to_owned());
     if text.starts_with(['{', '[', '"']) {
@@ -215,12 +213,14 @@ mod tests {
             ("null", vec![json!("ch_1"), Value::Null], false, "null"),
             ("null", vec![json!("ch_1")], true, "null"),
             (r#""null""#, vec![json!("ch_1")], false, r#""null""#),
-            ("", vec![Value::Null], false, "null"),
+            ("null", vec![Value::Null], false, "null"),
             (r#"{"id":"ch_1"}"#, vec![], false, r#"{"id":"ch_1"}"#),
         ] {
             assert_eq!(read(text, &known, any_shape).as_deref(), Ok(expected), "{text} {known:?}");
         }
-        assert!(read(" ", &[], false).is_err());
+        for known in [&[][..], &[Value::Null], &[json!("ch_1"), Value::Null]] {
+            assert!(read(" ", known, true).is_err_and(|error| error.contains("is missing")));
+        }
         assert!(read(" null", &[], false).is_err_and(|error| error.contains("bare null")));
         assert!(read("{id: 1}", &[], false).is_err_and(|error| error.contains("no JSON")));
     }

@@ -88,7 +88,7 @@ async fn an_id_without_a_digit_is_booked_and_compared_like_any_other() {
         ("K1,not done,re_gHwKcRtMyb", "it has a result"),
         ("K1,happened,re_gHwKcRtMyb\nK2,happened,re_gHwKcRtMyb", "one id is given for several calls"),
         ("K1,happened,re_bQwErTyUiO", "its id is a result of another operation"),
-        ("K1,happened,null", "--any-shape"),
+        ("K1,happened,null", "has no value, only null"),
         ("K1,happened,None", "--any-shape"),
         ("K1,happened,NaN", "--any-shape"),
         ("K1,happened,\\N", "--any-shape"),

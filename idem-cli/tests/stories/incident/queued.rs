@@ -7,6 +7,7 @@ mod cards;
 mod causes;
 mod customers;
 mod embedded;
+mod empty_results;
 mod guesses;
 mod log;
 mod model;

@@ -111,6 +111,7 @@ impl Plan {
             1 => " 1 row is left out.".to_owned(),
             rows => format!(" {rows} rows are left out."),
         };
-        format!("Of the decided calls, {happened} happened and {repeated} did not.{left_out}")
+        let nulls = Proposal::nulls(&self.proposals).map_or_default(|sentence| format!("\n{sentence}"));
+        format!("Of the decided calls, {happened} happened and {repeated} did not.{left_out}{nulls}")
     }
 }

@@ -6,8 +6,9 @@ use serde_json::Value;
 
 use crate::text::flag::{Audience, Flag};
 use crate::{
-    files::sheet::{Row, column},
+    files::sheet::{Row, column, is_named},
     text::provider_ids::{RANDOM, can_be_id, ids_in, is_formatted_number, is_id, names_an_id},
+    text::sanitize::visible,
 };
 
 pub(super) const ROUNDED: &str = "a spreadsheet has rounded or reformatted the number; use the file as it was \
@@ -94,6 +95,13 @@ pub(super) fn fill(
         }
         if is_placeholder(cell) {
             return Err(format!("{name:?} has no value, only a placeholder; fill the cell in"));
+        }
+        // A provider writes it for an id that it lacks, and the handler would read it as a decline.
+        if visible(cell).trim() == "null" && !is_named(header.cell(at), "result") {
+            return Err(format!(
+                "{name:?} has no value, only null; fill the cell in. For a decline, give its status the result \
+                 null, or write null in a column that is called result"
+            ));
         }
         if cell.is_empty() && template != format!("<{name}>") {
             return Err(format!("{name:?} is empty; fill the cell in, or give its status another result"));
