@@ -58,8 +58,7 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
     }
     let rows = listed.into_iter().map(|listed| {
         let age = none(listed.age_seconds.map(ago));
-        let reference = listed.reference.or(listed.next_reference);
-        let Listed { waiting, blocked, stopped, stored, order, failure, first_open, .. } = listed;
+        let Listed { waiting, blocked, stopped, stored, order, failure, first_open, reference, .. } = listed;
         let also = if stopped { ", and stopped" } else { "" };
         let failure = match (failure, order.filter(|_| stopped)) {
             (Some(failure), Some(order)) => Some(format!("{failure} ({order})")),

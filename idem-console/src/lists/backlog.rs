@@ -14,7 +14,6 @@ use idem_core::{
 use serde::Serialize;
 use tracing::warn;
 
-use super::operations::of_next_call;
 use crate::{
     Condition, Desk, Refused,
     desk::{STUCK, case::failure},
@@ -60,11 +59,8 @@ pub struct Listed {
     pub failure: Option<String>,
     /// The first effect that may have happened.
     pub first_open: Option<String>,
-    /// The handler's reference for that effect, or the last reference if no effect is open.
+    /// The handler's reference for that effect, or else the last reference, also that of a refused call.
     pub reference: Option<String>,
-    /// The reference of a call that was found not done, for the command's table.
-    #[serde(skip)]
-    pub next_reference: Option<String>,
     /// The seconds since the operation began. Unlike `for_seconds`, no retry resets them.
     pub age_seconds: Option<u64>,
 }
@@ -168,8 +164,9 @@ impl Desk {
             order: notes.as_ref().and_then(Notes::order).map(ToOwned::to_owned),
             failure: notes.as_ref().and_then(failure),
             first_open: open.map(|it| it.name.clone()).or_else(|| point.clone().filter(|_| stuck.in_doubt)),
-            reference: open.map_or_else(|| effects.iter().rev().find_map(reference), reference),
-            next_reference: record.and_then(of_next_call),
+            reference: open
+                .map_or_else(|| effects.iter().rev().find_map(reference), reference)
+                .or_else(|| Some(Notes::references(record?).pop()?.1)),
             age_seconds: record.map(|it| now.duration_since(it.created_at).unwrap_or_default().as_secs()),
             waiting: Waiting {
                 name: stuck.id.name(),

@@ -160,24 +160,20 @@ pub(super) fn cursor_text((time, operation): (SystemTime, OperationId)) -> Strin
     format!("{nanos}-{}", Uuid::from_bytes(operation.to_bytes()).simple())
 }
 
-/// The reference of the first open effect, or else the last reference.
+/// The reference of the first open effect, or else of the last one with a result, or else of the last refused call.
 pub(crate) fn reference(case: &CaseFile) -> Option<String> {
+    recorded_reference(case).or_else(|| references(case).pop())
+}
+
+fn recorded_reference(case: &CaseFile) -> Option<String> {
     let (notes, effects) = (Notes::of(&case.record), case.effects());
     let open = effects.iter().filter(|effect| effect.result.is_none());
     open.chain(effects.iter().rev()).find_map(|effect| notes.reference(&effect.name)).map(ToOwned::to_owned)
 }
 
-/// The references of its effects, and of the calls that were found not done.
+/// The references of all its calls, whatever became of them.
 pub(crate) fn references(case: &CaseFile) -> Vec<String> {
-    let notes = Notes::of(&case.record);
-    let effects = case.effects().into_iter().map(|effect| effect.name).chain(notes.findings());
-    effects.filter_map(|effect| notes.reference(&effect).map(ToOwned::to_owned)).collect()
-}
-
-/// The reference of a call that was found not done. It is no recorded effect until the next run makes it.
-pub(super) fn of_next_call(record: &Record) -> Option<String> {
-    let notes = Notes::of(record);
-    notes.findings().iter().find_map(|effect| notes.reference(effect)).map(ToOwned::to_owned)
+    Notes::references(&case.record).into_iter().map(|(_, reference)| reference).collect()
 }
 
 /// The last failure of an operation that waits, or else the reason of its stop.
@@ -194,13 +190,13 @@ fn cause(case: &CaseFile) -> Option<String> {
 impl Line {
     /// Makes the line of an operation.
     pub fn of(case: &CaseFile) -> Self {
-        let reference = reference(case);
+        let (reference, has_ended) = (reference(case), case.record.state.ended_at().is_some());
         let of_unsettled_call = case.unsettled_calls(false).into_iter().find_map(|it| it.reference);
         Self {
             summary: case.summary(),
             blocked: case.is_blocked(),
-            reference: of_unsettled_call.or_else(|| reference.clone()).or_else(|| of_next_call(&case.record)),
-            reference_in_json: reference,
+            reference: of_unsettled_call.or_else(|| reference.clone()),
+            reference_in_json: if has_ended { recorded_reference(case) } else { reference },
             account: None,
             key: None,
             unsettled: case.unsettled_note(),

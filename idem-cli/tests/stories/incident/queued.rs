@@ -13,6 +13,7 @@ mod log;
 mod model;
 mod operator;
 mod outages;
+mod refused_calls;
 mod searches;
 mod selection;
 mod shop;
