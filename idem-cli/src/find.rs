@@ -21,8 +21,7 @@ const NONE_WAITS: &str = "No operation that waits has its reference, key or acco
 const ENDED_NEWEST_ONLY: &str = "Their references, provider keys, results and responses are searched only in \
     the 300,000 newest records.\nEncrypted ones are searched only with their keyring.\n";
 
-const WHOLE_REFERENCE: &str =
-    "An operation that has ended is found only by its whole reference, and not by a part.\n";
+const WHOLE_REFERENCE: &str = "An operation that has ended is found only by its whole reference in the same spelling, and not by a part.\n";
 
 const NEWEST_ONLY: &str = "References, provider keys, results and responses are searched only in the \
     300,000 newest records, and in those that wait.\nEncrypted ones are searched only with their keyring.\n";
@@ -32,12 +31,14 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
     let found = Matches::of(desk, &lines, true).await?;
     let (cases, warnings) = (&found.cases, found.gaps.iter().map(Gap::to_string).collect::<Vec<_>>());
     let code = if cases.is_empty() { exit::NOT_FOUND } else { exit::DONE };
+    let untried = Vec::from_iter(found.untried.as_ref().map(ToString::to_string));
     if json {
-        log_warnings(&warnings);
+        log_warnings(&[untried, warnings].concat());
         return Ok((json_lines(&cases.iter().map(CaseFile::summary).collect::<Vec<_>>())?.0, code));
     }
     let jobs = JobLine::beside(desk, &lines, cases).await.worded();
-    let account = Found::of_account(desk, &lines, cases).await.worded();
+    let account = Found::of_account(desk, &lines, cases).await.0.worded();
+    let untried = one_per_line(&untried, ".\n");
     let warnings = one_per_line(&[warnings, jobs.warnings.clone()].concat(), ".");
     let mut others = section_of_account(&account);
     if !jobs.items.is_empty() {
@@ -47,11 +48,11 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
     if cases.is_empty() {
         let absent = match (account.items.is_empty(), is_content_searched) {
             (false, _) => String::new(),
-            _ if found.gaps.iter().any(|gap| matches!(gap, Gap::UntriedWords(_))) => NONE_WAITS.to_owned(),
+            _ if found.untried.is_some() => NONE_WAITS.to_owned(),
             (true, false) => NO_RECORD.to_owned(),
             (true, true) => format!("{NO_RECORD}{ENDED_NEWEST_ONLY}{WHOLE_REFERENCE}"),
         };
-        return Ok((format!("{others}{absent}{warnings}"), code));
+        return Ok((format!("{untried}{others}{absent}{warnings}"), code));
     }
     let rows = cases.iter().map(|case| {
         let mut line = Line::of(case);
@@ -72,7 +73,7 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
     let note = if found.has_part_of_reference() { WHOLE_REFERENCE } else { "" };
     let records = table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "MATCH", "NOTE"], rows);
     let limits = if is_content_searched { NEWEST_ONLY } else { "" };
-    Ok((format!("{records}\n{others}{limits}{note}{warnings}"), code))
+    Ok((format!("{untried}{records}\n{others}{limits}{note}{warnings}"), code))
 }
 
 fn section_of_account(account: &Found<Line>) -> String {

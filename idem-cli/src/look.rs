@@ -123,13 +123,13 @@ pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
 }
 
 pub(crate) async fn log(desk: &Desk, arguments: arguments::Log, json: bool) -> Output {
-    let subject = match &arguments.operation {
-        Some(text) => desk.subject_in_log(text).await?,
-        None => String::new(),
+    let subjects = match &arguments.operation {
+        Some(text) => desk.subjects_in_log(text).await?,
+        None => Vec::new(),
     };
     let [by, cursor] = [arguments.by, arguments.cursor].map(Option::unwrap_or_default);
-    let is_filtered = !subject.is_empty() || !by.is_empty() || !cursor.is_empty();
-    let log = desk.log(&LogQuery { by, subject, cursor }, arguments.limit).await?;
+    let is_filtered = !subjects.is_empty() || !by.is_empty() || !cursor.is_empty();
+    let log = desk.log(&LogQuery { by, subjects, cursor }, arguments.limit).await?;
     log_warnings(&log.warnings);
     if json {
         return json_lines(&log.lines);

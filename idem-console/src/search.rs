@@ -25,8 +25,8 @@ use crate::{
     desk::{PATIENCE, STUCK, store::optional},
 };
 use gap::Gap;
-use matches::{Matches, Reason};
-use terms::{Sought, whole, words};
+use matches::{Matches, Reason, Untried};
+use terms::{Sought, choices, readings, whole};
 
 /// For how many records others of the same request are looked up.
 const TWINS: usize = 10;
@@ -67,12 +67,14 @@ impl Matches {
         if !is_named {
             found.gaps.extend(desk.gap_of_sealed(&found.cases).await);
         }
-        let words = words(text);
-        let untried = words.iter().filter(|word| !tried.contains(word)).count();
-        let is_one_text = words.len() == 1 && Self::searches_content(text) || found.has_exact(text);
+        if Self::searches_content(text) {
+            tried.extend(readings(text));
+        }
         // One line of a log has done its job if it names a record.
-        if untried > 0 && !is_one_text && (!is_named || whole(text).contains('\n')) {
-            found.gaps.push(Gap::UntriedWords(untried));
+        if !found.has_exact(text) && (!is_named || whole(text).contains('\n')) {
+            let words = choices(text);
+            let untried = words.iter().filter(|word| !tried.contains(word)).count();
+            found.untried = (untried > 0).then_some(Untried { count: untried, words });
         }
         found.gaps.extend((found.cases.len() >= FOUND).then_some(Gap::MoreRecords(FOUND)));
         found.sort();

@@ -1,6 +1,9 @@
 //! The log of decisions and actions, in plain words.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
 
 use idem_core::{
     KeyId,
@@ -19,8 +22,9 @@ use crate::{Desk, Refused, utc};
 #[expect(missing_docs, reason = "the options of `idem log`")]
 pub struct LogQuery {
     pub by: String,
-    /// The id of an operation or a message, or the name of an operation, as [`Desk::subject_in_log`] gives it.
-    pub subject: String,
+    /// The ids of operations, the id of a message, or the name of an operation, as [`Desk::subjects_in_log`] gives
+    /// them.
+    pub subjects: Vec<String>,
     pub cursor: String,
 }
 
@@ -49,6 +53,7 @@ pub struct LogLine {
 }
 
 /// One page of the log.
+#[derive(Default)]
 #[expect(missing_debug_implementations, reason = "as for its lines")]
 pub struct Log {
     /// The newest first.
@@ -115,23 +120,27 @@ impl Desk {
             return Err(Invalid::new("the person", "text without NUL").into());
         }
         filter.by = Some(query.by.trim().to_owned()).filter(|by| !by.is_empty());
-        filter.operation = self.operation_with_entries(&query.subject).await?;
-        let is_compared = !query.subject.is_empty() && filter.operation.is_none();
+        let mut operations = Vec::new();
+        for subject in &query.subjects {
+            operations.extend(self.operation_with_entries(subject).await?);
+        }
+        let is_compared = !query.subjects.is_empty() && operations.is_empty();
         filter.limit = if is_compared { COMPARED } else { limit.saturating_add(1) };
         if !query.cursor.is_empty() {
             let (at, id) =
                 cursor(&query.cursor).ok_or(Invalid::new("cursor", "one that the log has given"))?;
             filter.before = (at, Uuid::from_bytes(id.to_bytes()));
         }
-        let (decisions, warning) = self.list_decisions(&filter).await?;
-        let (actions, other_warning) = self.list_actions(&filter).await?;
-        let mut entries = filter.select([decisions, actions].concat());
+        let (entries, mut warnings) = self.entries_of(&operations, filter.clone()).await?;
+        let mut entries = filter.select(entries);
         let mut next = entries.last().filter(|_| entries.len() >= filter.limit as usize).map(cursor_of);
         let is_cut_short = is_compared && next.is_some();
         if is_compared {
-            let message = format!("(message {})", query.subject);
-            let is_named = |it: &LogEntry| it.key.as_ref().is_some_and(|key| key.name() == query.subject);
-            entries.retain(|it| is_named(it) || it.subject.contains(&message));
+            let is_about = |it: &LogEntry, subject: &String| {
+                it.key.as_ref().is_some_and(|key| key.name() == *subject)
+                    || it.subject.contains(&format!("(message {subject})"))
+            };
+            entries.retain(|it| query.subjects.iter().any(|subject| is_about(it, subject)));
         }
         if entries.len() > limit as usize {
             entries.truncate(limit as usize);
@@ -157,17 +166,34 @@ impl Desk {
         };
         let cut_short = is_cut_short
             .then(|| format!("Only {COMPARED} entries were compared, so older ones may match too"));
-        let warnings = warning.into_iter().chain(other_warning).chain(cut_short).collect();
+        warnings.extend(cut_short);
         Ok(Log { lines: entries.iter().map(line).collect(), next, warnings })
+    }
+
+    /// Reads the entries of each of these operations, or of all if there is none, and what could not be read.
+    async fn entries_of(
+        &self,
+        operations: &[OperationId],
+        mut filter: LogFilter,
+    ) -> Result<(Vec<LogEntry>, Vec<String>), Refused> {
+        let (mut entries, mut warnings) = (Vec::new(), BTreeSet::new());
+        for operation in operations.iter().copied().map(Some).chain(operations.is_empty().then_some(None)) {
+            filter.operation = operation;
+            for (more, warning) in [self.list_decisions(&filter).await?, self.list_actions(&filter).await?] {
+                entries.extend(filter.select(more));
+                warnings.extend(warning);
+            }
+        }
+        Ok((entries, Vec::from_iter(warnings)))
     }
 
     /// The id of a message looks like that of an operation, so this asks whether the log knows such an operation.
     async fn operation_with_entries(&self, subject: &str) -> Result<Option<OperationId>, Refused> {
         let Ok(id) = Uuid::try_parse(subject) else { return Ok(None) };
         let mut filter = LogFilter::default();
-        (filter.operation, filter.limit) = (Some(OperationId::from_bytes(id.into_bytes())), 1);
-        let entries = [self.list_decisions(&filter).await?.0, self.list_actions(&filter).await?.0].concat();
-        Ok(filter.operation.filter(|_| !filter.select(entries).is_empty()))
+        filter.limit = 1;
+        let operation = OperationId::from_bytes(id.into_bytes());
+        Ok((!self.entries_of(&[operation], filter).await?.0.is_empty()).then_some(operation))
     }
 
     /// Says why an action would be missing in the log, as a sentence without its full stop. That keeps no action

@@ -28,23 +28,26 @@ pub const JOBS_APART: &str = "Jobs, such as renewals, belong to no account. Sear
 impl Found<Line, Gap> {
     /// Returns the newest operations of the first account whose scope is this text, or a value in this line of a
     /// log, unless the text names one of these operations. A failure hides no other match, and becomes a warning.
-    pub async fn of_account(desk: &Desk, text: &str, cases: &[CaseFile]) -> Self {
+    /// The flag says that the text is nothing but that account.
+    pub async fn of_account(desk: &Desk, text: &str, cases: &[CaseFile]) -> (Self, bool) {
         let text = text.trim();
         let is_other = text.contains('\n')
             || text.starts_with(Scope::JOB_PREFIX)
             || cases.iter().any(|case| case.is_named_in(text));
         if is_other {
-            return Self::default();
+            return Default::default();
         }
-        let mut texts = [vec![text.to_owned()], readings(text), values(text)].concat();
+        let wholes = [vec![text.to_owned()], readings(text)].concat();
+        let mut texts = [wholes.clone(), values(text)].concat();
         texts.dedup();
         for scope in texts.iter().filter_map(|text| Scope::new(text).ok()) {
+            let is_whole = wholes.iter().any(|it| it == scope.as_str());
             let found = Self::of_scope(desk, scope).await;
             if !found.items.is_empty() || !found.warnings.is_empty() {
-                return found;
+                return (found, is_whole);
             }
         }
-        Self::default()
+        Default::default()
     }
 
     async fn of_scope(desk: &Desk, scope: Scope) -> Self {

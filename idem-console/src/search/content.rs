@@ -27,13 +27,17 @@ const REFERENCES: usize = 3;
 
 impl Desk {
     /// Adds each waiting operation whose whole reference, key or account is in the text, or whose reference has the
-    /// text or one of its values as whole words.
+    /// text or one of its values as whole words. A reference matches without regard to ASCII case.
     pub(super) async fn find_waiting(&self, text: &str, found: &mut Matches) -> Result<(), Refused> {
         let (waiting, count) = self.waiting(|_| true, usize::MAX).await?;
         found.gaps.extend((count >= STUCK as usize).then_some(Gap::MoreWaiting));
-        let (mentions, plain) = (Mentions::of(text), readings(text).pop().unwrap_or_default());
+        let mentions = Mentions::of(text);
+        let in_lower_case = mentions.in_lower_case();
+        let plain = readings(text).pop().unwrap_or_default().to_ascii_lowercase();
         let keys: Vec<_> = words(text).iter().filter_map(|word| provider_key(word)).collect();
-        let values = values(text);
+        let values: Vec<_> = values(text).iter().map(|it| it.to_ascii_lowercase()).collect();
+        let references =
+            |case: &CaseFile| references(case).iter().map(|it| it.to_ascii_lowercase()).collect::<Vec<_>>();
         let reason = |case: &CaseFile| {
             let (id, references) = (&case.record.id, references(case));
             let has_text =
@@ -41,7 +45,7 @@ impl Desk {
             let reasons = [
                 (Reason::Key, mentions.has(id.key().as_str())),
                 (Reason::ProviderKey, has_provider_key(&case.record, &keys)),
-                (Reason::Reference, references.iter().any(|it| mentions.has(it))),
+                (Reason::Reference, references.iter().any(|it| in_lower_case.has(it))),
                 (Reason::Word, references.iter().any(|it| values.iter().any(|value| has_words(it, value)))),
                 (Reason::PartOfReference, !plain.is_empty() && references.iter().any(has_text)),
                 (Reason::Account, mentions.has(id.scope().as_str())),
@@ -88,7 +92,9 @@ impl Desk {
         }
         let wholes = references_around(&readings, found);
         for reference in wholes.iter().filter(|_| wholes.len() <= REFERENCES) {
-            found.add(Reason::PartOfReference, self.with_content(reference).await?);
+            let is_whole = reference.eq_ignore_ascii_case(plain);
+            let reason = if is_whole { Reason::Reference } else { Reason::PartOfReference };
+            found.add(reason, self.with_content(reference).await?);
         }
         for reading in &readings {
             let cases = self.with_content(reading).await?;
@@ -133,10 +139,12 @@ impl Desk {
     }
 }
 
-/// Returns the references of the matches of which a text is only a part. An operation that has ended is found only by
-/// its whole reference, which one that waits may tell.
+/// Returns the references of the matches that have a text as a part, or in another case. An operation that has ended is
+/// found only by its exact reference, which one that waits may tell.
 fn references_around(readings: &[String], found: &Matches) -> BTreeSet<String> {
-    let has_text = |reference: &String| readings.last().is_some_and(|plain| has_words(reference, plain));
+    let plain = readings.last().map(|it| it.to_ascii_lowercase());
+    let has_text =
+        |it: &String| plain.as_ref().is_some_and(|plain| has_words(&it.to_ascii_lowercase(), plain));
     found.cases.iter().flat_map(references).filter(|it| has_text(it) && !readings.contains(it)).collect()
 }
 

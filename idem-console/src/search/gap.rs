@@ -14,7 +14,6 @@ pub enum Gap {
     MoreRecords(usize),
     MoreWaiting,
     NotShown(usize),
-    UntriedWords(usize),
     ContentFailed { may_wait_longer: bool },
     Sealed,
     NewestUnread,
@@ -38,12 +37,6 @@ impl fmt::Display for Gap {
             Self::NotShown(count) => {
                 write!(f, "This page leaves out {}, which `idem find` lists", counted(*count, "match", "matches"))
             }
-            Self::UntriedWords(count) => write!(
-                f,
-                "{} not tried on the references and results of ended operations. Search for each reference or id \
-                 of a charge by itself",
-                counted(*count, "word of the text was", "words of the text were")
-            ),
             Self::ContentFailed { may_wait_longer } => write!(
                 f,
                 "References, results and responses could not be searched in time, so payments with this text may \

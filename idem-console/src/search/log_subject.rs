@@ -2,35 +2,31 @@
 
 use uuid::Uuid;
 
-use super::matches::Matches;
-use crate::{Desk, Refused, refused::refused, text::stored_error::is_operation_name};
+use super::matches::{Matches, Reason};
+use crate::{Desk, Refused, text::stored_error::is_operation_name};
 
 impl Desk {
-    /// Turns what the columns of the log show, or a key, into a subject that an address may have. The record may be
-    /// gone. Not a stable interface.
+    /// Turns what the columns of the log show, or a key, into subjects that an address may have. An order may have
+    /// several operations, and a record may be gone. Not a stable interface.
     ///
     /// # Errors
-    /// As for [`find_one`](Self::find_one).
+    /// `NotFound`. Those of [`find`](Self::find).
     #[doc(hidden)]
-    pub async fn subject_in_log(&self, text: &str) -> Result<String, Refused> {
-        match self.find_one(text).await {
-            Err(Refused::NotFound(_)) => {}
-            found => return Ok(found?.record.operation.to_string()),
-        }
+    pub async fn subjects_in_log(&self, text: &str) -> Result<Vec<String>, Refused> {
         // A reference comes first, since it may look like a name or an id.
         let found = Matches::of(self, text, false).await?;
-        let exact = found.cases.iter().filter(|case| found.is_exact(case, text));
-        match &exact.map(|case| case.record.operation.to_string()).collect::<Vec<_>>()[..] {
-            [] => {
-                // The entries of a job without a record have only its name.
-                let id = Uuid::try_parse(text.trim()).ok().map(|id| id.to_string());
-                let name = Some(text.trim().to_ascii_lowercase()).filter(|it| is_operation_name(it));
-                id.or(name).ok_or_else(|| Refused::NotFound(text.to_owned()))
-            }
-            [only] => Ok(only.clone()),
-            several => {
-                refused(format!("several records match; name one by its operation: {}", several.join(", ")))
-            }
+        let mut cases: Vec<_> = found.cases.iter().filter(|case| found.is_exact(case, text)).collect();
+        if cases.is_empty() {
+            cases.extend(
+                found.cases.iter().filter(|it| matches!(found.reason(it), Some(Reason::Name | Reason::Key))),
+            );
         }
+        if !cases.is_empty() {
+            return Ok(cases.iter().map(|case| case.record.operation.to_string()).collect());
+        }
+        // The entries of a job without a record have only its name.
+        let id = Uuid::try_parse(text.trim()).ok().map(|id| id.to_string());
+        let name = Some(text.trim().to_ascii_lowercase()).filter(|it| is_operation_name(it));
+        Ok(vec![id.or(name).ok_or_else(|| Refused::NotFound(text.to_owned()))?])
     }
 }

@@ -1,6 +1,6 @@
 //! The operations that a search has found, each with what has matched.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, fmt};
 
 use idem_core::store::OperationId;
 
@@ -8,7 +8,11 @@ use super::{
     gap::Gap,
     terms::{provider_key, readings},
 };
-use crate::{CaseFile, lists::operations::references, text::sanitize::visible};
+use crate::{
+    CaseFile,
+    lists::operations::references,
+    text::{format::counted, sanitize::visible},
+};
 
 /// What has matched, the surest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +53,29 @@ pub struct Matches {
     pub cases: Vec<CaseFile>,
     /// Why a match may be missing.
     pub gaps: Vec<Gap>,
+    /// What a person has to know first, if the text has words by which no ended operation was looked for.
+    pub untried: Option<Untried>,
     pub(crate) reasons: HashMap<OperationId, Reason>,
+}
+
+/// Each word may cost a search of all recent records, so a person chooses the one that matters. It is shown as a
+/// sentence without its full stop, which has none of the text.
+#[expect(missing_debug_implementations, reason = "a searched text must not reach a log")]
+pub struct Untried {
+    pub(super) count: usize,
+    /// All words of the text. One that was tried finds fewer strangers alone.
+    pub(crate) words: Vec<String>,
+}
+
+impl fmt::Display for Untried {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let words = counted(self.count, "word of the text was", "words of the text were");
+        write!(
+            f,
+            "{words} not tried on the references and results of ended operations. Search for the bare reference, or \
+             for the id of a charge, by itself"
+        )
+    }
 }
 
 impl Matches {

@@ -3,9 +3,8 @@
 use std::collections::HashSet;
 
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
 
-use super::terms::unescaped;
+use super::terms::{json_strings, unescaped};
 use crate::text::sanitize::visible;
 
 /// A text as it was pasted, and without the escapes of JSON and of addresses.
@@ -17,13 +16,20 @@ pub(super) struct Mentions {
 
 impl Mentions {
     pub(super) fn of(text: &str) -> Self {
-        let json = text.lines().filter_map(|line| serde_json::from_str(line.get(line.find('{')?..)?).ok());
-        let strings: Vec<_> = json.flat_map(strings_in).collect();
+        let strings = json_strings(text);
         let decoded = percent_decode_str(text).decode_utf8_lossy();
         let mut readings = [text, &unescaped(text), &decoded, &strings.join("\n")].map(visible).to_vec();
         readings.dedup();
         let words = readings.iter().flat_map(|it| words_of(it)).map(ToOwned::to_owned).collect();
         Self { readings, words }
+    }
+
+    pub(super) fn in_lower_case(&self) -> Self {
+        let lower = |it: &String| it.to_ascii_lowercase();
+        Self {
+            readings: self.readings.iter().map(lower).collect(),
+            words: self.words.iter().map(lower).collect(),
+        }
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -32,15 +38,6 @@ impl Mentions {
         words_of(name).next().is_some()
             && words_of(name).all(|word| self.words.contains(word))
             && self.readings.iter().any(|text| has_words(text, name))
-    }
-}
-
-fn strings_in(json: Value) -> Vec<String> {
-    match json {
-        Value::String(text) => vec![text],
-        Value::Array(items) => items.into_iter().flat_map(strings_in).collect(),
-        Value::Object(members) => members.into_values().flat_map(strings_in).collect(),
-        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
     }
 }
 

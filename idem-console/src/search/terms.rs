@@ -1,8 +1,10 @@
 //! Finds the words of a text that may name records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use idem_core::store::{Key, OperationId};
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
 use uuid::Uuid;
 
 use crate::text::sanitize::{QUOTES, bare, visible};
@@ -58,6 +60,28 @@ pub(super) fn words(text: &str) -> BTreeSet<String> {
     words.map(ToOwned::to_owned).collect()
 }
 
+/// What a person can search for alone: each quoted string, each word, and each part of a path or an address.
+pub(super) fn choices(text: &str) -> Vec<String> {
+    let text = visible(text);
+    let mut choices = json_strings(&text);
+    for line in unescaped(&text).lines() {
+        // An apostrophe may belong to a string, or stand before it, so quotes are not paired.
+        for quotes in ["\"", QUOTES] {
+            let inner = line.trim_matches(|it| !quotes.contains(it)).split(|it| quotes.contains(it));
+            let is_string = |it: &&str| it.starts_with(|it: char| it.is_alphanumeric() || it == '#');
+            choices.extend(inner.filter(is_string).map(ToOwned::to_owned));
+        }
+        for word in line.split(is_between) {
+            choices.push(bare(word).to_owned());
+            let parts = word.split(['/', '?', '&', ':', '|']).map(bare);
+            choices.extend(parts.map(|part| percent_decode_str(part).decode_utf8_lossy().into_owned()));
+        }
+    }
+    let mut seen = HashSet::new();
+    choices.retain(|it| it.contains(char::is_alphanumeric) && seen.insert(it.clone()));
+    choices
+}
+
 /// The first values with a digit in a line of an application's log, such as `order=ORD-1` or `"order":"ORD-1"`.
 /// Only these are tried on the operations that have ended.
 pub(crate) fn values(line: &str) -> Vec<String> {
@@ -79,6 +103,21 @@ pub(super) fn provider_key(text: &str) -> Option<Uuid> {
 
 fn is_between(it: char) -> bool {
     it.is_whitespace() || QUOTES.contains(it) || "=,;()[]{}".contains(it)
+}
+
+/// The strings in the lines that end with a JSON object.
+pub(super) fn json_strings(text: &str) -> Vec<String> {
+    let json = text.lines().filter_map(|line| serde_json::from_str(line.get(line.find('{')?..)?).ok());
+    json.flat_map(strings_in).collect()
+}
+
+fn strings_in(json: Value) -> Vec<String> {
+    match json {
+        Value::String(text) => vec![text],
+        Value::Array(items) => items.into_iter().flat_map(strings_in).collect(),
+        Value::Object(members) => members.into_values().flat_map(strings_in).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
+    }
 }
 
 /// Undoes the escapes of a line inside a JSON log, as far as they hide words.

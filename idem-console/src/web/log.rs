@@ -21,6 +21,8 @@ use crate::{
 };
 
 const LINES: u32 = 100;
+/// How many operations a redirect names. A proxy may take no more than 4 KiB of headers.
+const REDIRECTED: usize = 50;
 
 #[derive(Template)]
 #[template(path = "decisions.html")]
@@ -39,27 +41,33 @@ fn link(frame: &Frame, by: &str, operation: &str, cursor: &str) -> String {
 pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
     let [by, operation, cursor] =
         ["by", "operation", "cursor"].map(|it| field(&fields, it).unwrap_or_default());
-    if !(operation.is_empty() || is_operation_name(operation) || Uuid::try_parse(operation).is_ok()) {
+    let subjects: Vec<_> = operation.split_whitespace().map(ToOwned::to_owned).collect();
+    if !subjects.iter().all(|it| is_operation_name(it) || Uuid::try_parse(it).is_ok()) {
         return Err(Refused::NotFound(String::new())).or_page(&frame);
     }
-    let query = LogQuery { by: by.to_owned(), subject: operation.to_owned(), cursor: cursor.to_owned() };
+    let query = LogQuery { by: by.to_owned(), subjects, cursor: cursor.to_owned() };
     let log = frame.desk.log(&query, LINES).await.or_page(&frame)?;
     Ok(page(&LogPage { frame, by, operation, is_first: cursor.is_empty(), log }))
 }
 
 pub(super) async fn filter(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     let [by, text] = ["by", "operation"].map(|it| field(&fields, it).unwrap_or_default().trim());
-    let operation = match text {
-        "" => String::new(),
-        text => frame.desk.subject_in_log(text).await.or_page(&frame)?,
-    };
-    if !operation.is_empty() {
-        let query = LogQuery { by: by.to_owned(), subject: operation.clone(), cursor: String::new() };
-        let log = frame.desk.log(&query, 1).await.or_page(&frame)?;
-        // A text that only looks like a name or an id must not reach an address.
-        if log.lines.is_empty() {
-            return Ok(page(&LogPage { frame, by, operation: &operation, is_first: true, log }));
+    if text.is_empty() {
+        return Ok(Redirect::to(&link(&frame, by, "", "")).into_response());
+    }
+    let subjects = match frame.desk.subjects_in_log(text).await {
+        Err(absent @ Refused::NotFound(_)) => {
+            let log = Log { warnings: vec![format!("The filter finds nothing: {absent}")], ..Log::default() };
+            return Ok(page(&LogPage { frame, by, operation: text, is_first: true, log }));
         }
+        subjects => subjects.or_page(&frame)?,
+    };
+    let (operation, are_many) = (subjects.join(" "), subjects.len() > REDIRECTED);
+    let query = LogQuery { by: by.to_owned(), subjects, cursor: String::new() };
+    let log = frame.desk.log(&query, if are_many { LINES } else { 1 }).await.or_page(&frame)?;
+    // A text that only looks like a name or an id must not reach an address.
+    if log.lines.is_empty() || are_many {
+        return Ok(page(&LogPage { frame, by, operation: &operation, is_first: true, log }));
     }
     Ok(Redirect::to(&link(&frame, by, &operation, "")).into_response())
 }

@@ -1,7 +1,8 @@
 //! A search, and the page of its results.
 //!
 //! A browser shows no answer to a form again, so a search redirects to its page. Addresses get into logs and
-//! histories, so that one has only ids and codes, and never the text.
+//! histories, so that one has only ids and codes, and never the text. A page that offers the words of the text has no
+//! address, and answers the form itself.
 //!
 //! The `Frame` is what every page gets: the person, the console's base path, and the `Desk`, which reads the
 //! store. A `CaseFile` is one operation as it was read, and a `Line` is its row in a list.
@@ -27,7 +28,7 @@ use crate::{
     search::{
         account::mark_twins,
         gap::Gap,
-        matches::{Matches, Reason},
+        matches::{Matches, Reason, Untried},
     },
 };
 
@@ -36,12 +37,12 @@ use crate::{
 const OPERATIONS: usize = 55;
 const JOBS: usize = 15;
 
-pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
+pub(super) async fn find(Extension(mut frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     let text = field(&fields, "text").unwrap_or_default();
     let is_thorough = field(&fields, "thorough").is_some();
     let found = Matches::of(&frame.desk, text, is_thorough).await.or_page(&frame)?;
     let jobs = JobLine::beside(&frame.desk, text, &found.cases).await;
-    let account = Found::of_account(&frame.desk, text, &found.cases).await;
+    let (account, is_account) = Found::of_account(&frame.desk, text, &found.cases).await;
     let mut gaps = [&found.gaps[..], &jobs.warnings].concat();
     let has_more = !gaps.is_empty() || !account.warnings.is_empty() || !jobs.items.is_empty();
     if let [only] = &found.cases[..]
@@ -64,9 +65,15 @@ pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<
         ("of-account", list(account.items.into_iter().map(|line| line.summary.operation))),
         ("gaps", codes(&gaps)),
         ("gaps-of-account", codes(&account.warnings)),
+        ("searched-for", if is_account { "account" } else { "" }.to_owned()),
         ("contents", if Matches::searches_content(text) { "searched" } else { "" }.to_owned()),
     ]);
-    let pairs = pairs.iter().map(|(name, value)| (*name, value.as_str()));
+    let pairs = pairs.iter().map(|(name, value)| (*name, value.as_str())).filter(|it| !it.1.is_empty());
+    if found.untried.is_some() {
+        frame.is_of_form = true;
+        return show(frame, pairs.map(|(name, value)| (name.into(), value.into())).collect(), found.untried)
+            .await;
+    }
     Ok(Redirect::to(&format!("{}/found{}", frame.base, query(pairs))).into_response())
 }
 
@@ -93,22 +100,25 @@ struct FoundPage {
     frame: Frame,
     /// Each with what has matched.
     found: Vec<(Line, &'static str)>,
+    /// The matches by only an account inside a longer text, which may be any number in it.
+    by_account: Vec<(Line, &'static str)>,
+    untried: Option<Untried>,
     jobs: Vec<JobLine>,
     /// The operations of the account with this id.
     account: Found<Line, Gap>,
+    /// Whether the text is nothing but that account. Otherwise its operations are folded.
+    is_account: bool,
     is_content_searched: bool,
-    /// The number of matches. A job with both a record and a message counts once.
+    /// The number of matches that are not folded. A job with both a record and a message counts once.
     count: usize,
     warnings: Vec<Gap>,
 }
 
-impl FoundPage {
-    fn has_untried_words(&self) -> bool {
-        self.warnings.iter().any(|gap| matches!(gap, Gap::UntriedWords(_)))
-    }
+pub(super) async fn results(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
+    show(frame, fields, None).await
 }
 
-pub(super) async fn results(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
+async fn show(frame: Frame, fields: Fields, untried: Option<Untried>) -> Page {
     let operations = |code| ids(&fields, code).into_iter().map(|id| OperationId::from_bytes(id.into_bytes()));
     let mut wanted: Vec<_> = Reason::ALL.iter().flat_map(|(_, code, _)| operations(*code)).collect();
     wanted.extend(operations("of-account"));
@@ -129,9 +139,12 @@ pub(super) async fn results(Extension(frame): Extension<Frame>, Query(fields): Q
     };
     mark_twins(&mut account.items);
 
-    let other_names =
-        jobs.items.iter().map(JobLine::label).chain(account.items.iter().map(|it| &*it.summary.name));
-    let without_case = other_names.filter(|name| found.cases.iter().all(|case| case.name() != *name)).count();
+    let is_account = field(&fields, "searched-for").is_some();
+    let (by_account, others): (Vec<_>, Vec<_>) =
+        found.cases.iter().partition(|case| !is_account && found.reason(case) == Some(Reason::Account));
+    let of_account = account.items.iter().filter(|_| is_account).map(|it| &*it.summary.name);
+    let other_names = jobs.items.iter().map(JobLine::label).chain(of_account);
+    let without_case = other_names.filter(|name| others.iter().all(|case| case.name() != *name)).count();
     let line = |case: &CaseFile| {
         let mut line = Line::of(case);
         line.words = jobs.state_of(case);
@@ -140,8 +153,11 @@ pub(super) async fn results(Extension(frame): Extension<Frame>, Query(fields): Q
     };
     Ok(page(&FoundPage {
         frame,
-        found: found.cases.iter().map(line).collect(),
-        count: found.cases.len() + without_case,
+        count: others.len() + without_case,
+        found: others.into_iter().map(line).collect(),
+        by_account: by_account.into_iter().map(line).collect(),
+        untried,
+        is_account,
         jobs: jobs.items,
         account,
         is_content_searched: field(&fields, "contents").is_some(),

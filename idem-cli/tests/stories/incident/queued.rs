@@ -19,6 +19,7 @@ mod selection;
 mod shop;
 mod states;
 mod truth;
+mod words;
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},

@@ -18,7 +18,7 @@ on_both! {
     nothing_is_guessed_or_lost_by_clicks
 }
 
-fn form(text: &str) -> String {
+pub(super) fn form(text: &str) -> String {
     let url = reqwest::Url::parse_with_params("http://form", [("text", text)]).expect("an address");
     url.query().expect("a query").to_owned()
 }
@@ -112,11 +112,9 @@ async fn the_result_of_a_search_has_an_address_that_another_process_shows(it: In
     it.pay(71, json!("ch_71")).await.expect("paid");
     let (anna, bob) = (Operator::at(&it, "anna", "0s").await, Operator::at(&it, "bob", "0s").await);
     for (text, parts) in [
-        ("25 EUR", &["55 found", "leaves out 15 matches"][..]),
-        (
-            "failed account=acct_1 charge=ch_71",
-            &["Operations of the account", "one word of the text", "not tried"],
-        ),
+        ("EUR", &["55 found", "leaves out 15 matches"][..]),
+        ("acct_1", &["Operations of the account", "the text has only its account"]),
+        ("ch_71", &["1 found", "a result or its response has the text"]),
     ] {
         let address = anna.leads_to("/find", &form(text)).await;
         assert!(
