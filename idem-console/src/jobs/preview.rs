@@ -55,9 +55,10 @@ impl Selection {
         let mut notes = Vec::new();
         if action == JobAction::Retry {
             let forgotten = desk.forgotten(&letters).await?;
-            letters.retain(|letter| !forgotten.contains(&letter.id));
-            let count = counted(forgotten.len(), "job is", "jobs are");
-            notes.extend((!forgotten.is_empty()).then(|| format!("{count} left out. Each {SKIPPED}")));
+            let skipped: Vec<_> =
+                letters.extract_if(.., |it| forgotten.contains(&it.id)).map(|it| named(&it)).collect();
+            let (count, names) = (counted(skipped.len(), "job is", "jobs are"), skipped.join(", "));
+            notes.extend((!skipped.is_empty()).then(|| format!("{count} left out: {names}. Each {SKIPPED}")));
         }
         let jobs: Vec<_> =
             letters.iter().filter(|it| job_of_topic(&it.topic).is_some()).map(|it| it.id.uuid()).collect();
@@ -77,6 +78,12 @@ impl Selection {
     pub fn ids(&self) -> Vec<String> {
         self.letters.iter().map(|letter| letter.id.to_string()).collect()
     }
+}
+
+/// Names a dead job as the service's log does, and by the id with which it is retried.
+fn named(letter: &DeadLetter) -> String {
+    let name = Cause::read(&letter.topic, &letter.error).name.map_or_default(|name| format!("{name}, "));
+    format!("{} ({name}message {})", job_of_topic(&letter.topic).unwrap_or(&letter.topic), letter.id)
 }
 
 fn of_letters<'a>(letters: impl Iterator<Item = &'a DeadLetter>) -> Vec<SameError> {

@@ -80,7 +80,7 @@ impl<'a> ErrorFilter<'a> {
         (self.uncompared > 0).then(|| {
             format!(
                 "{} could not be compared, because a message keeps no cause under encryption. Read the \
-                 service's log, and choose those jobs without --error",
+                 service's log, and choose those jobs without a filter by error",
                 counted(self.uncompared, "cause", "causes")
             )
         })

@@ -33,17 +33,22 @@ const GONE: &str = "These messages are no dead letters any more.";
 
 #[derive(Template)]
 #[template(path = "letters.html")]
-struct LettersPage {
+struct LettersPage<'a> {
     frame: Frame,
     groups: Vec<LetterGroup>,
     warnings: Vec<String>,
     done: Option<done::Done>,
+    /// The text that each listed error has, as for `idem outbox --error`.
+    error: &'a str,
 }
 
 pub(super) async fn letters(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
-    let done = done::Done::of(&fields, "dead letter");
-    let found = LetterGroup::by_cause(&frame.desk, None, "").await.or_page(&frame)?;
-    Ok(page(&LettersPage { frame, groups: found.items, warnings: found.warnings, done }))
+    list(frame, done::Done::of(&fields, "dead letter"), "").await
+}
+
+async fn list(frame: Frame, done: Option<done::Done>, error: &str) -> Page {
+    let found = LetterGroup::by_cause(&frame.desk, None, error).await.or_page(&frame)?;
+    Ok(page(&LettersPage { frame, groups: found.items, warnings: found.warnings, done, error }))
 }
 
 #[derive(Template)]
@@ -76,6 +81,10 @@ pub(super) async fn letter(Extension(frame): Extension<Frame>, Path(id): Path<St
 }
 
 pub(super) async fn act(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
+    // An error may quote a customer, so the filter has no address.
+    if let Some(error) = field(&fields, "error") {
+        return list(frame, None, error.trim()).await;
+    }
     frame.may_decide()?;
     let action =
         if field(&fields, "action") == Some("discard") { JobAction::Discard } else { JobAction::Retry };
@@ -103,28 +112,28 @@ async fn confirm(frame: Frame, action: JobAction, ids: &[String], fields: Fields
     if letters.is_empty() {
         return refused(notes.pop().map_or_else(|| GONE.to_owned(), |note| note + ".")).or_page(&frame);
     }
-    let rest = groups.split_off(groups.len().min(BOXES));
-    let of_one = |it: SameError| Tickbox {
-        ids: it.ids.join(" "),
-        label: it.sentence,
-        is_ticked: true,
-        members: Vec::new(),
-    };
+    let errors_differ = groups.len() > 1;
+    // A person may overlook one error among several, and only a deletion cannot be made up for.
+    let is_ticked = !(errors_differ && action == JobAction::Discard);
+    // With an id in each error, the filter has made the choice that the boxes cannot offer.
+    let is_one_box = groups.len() > BOXES && field(&fields, "filtered").is_some();
+    let rest = groups.split_off(if is_one_box { 0 } else { groups.len().min(BOXES) });
+    let of_one =
+        |it: SameError| Tickbox { ids: it.ids.join(" "), label: it.sentence, is_ticked, members: Vec::new() };
     let mut boxes: Vec<_> = groups.into_iter().map(of_one).collect();
-    // A person may overlook one error among so many, and only a deletion cannot be made up for.
-    let has_unticked = !rest.is_empty() && action == JobAction::Discard;
     if !rest.is_empty() {
         let ids: Vec<_> = rest.iter().flat_map(|it| it.ids.clone()).collect();
-        let label = format!("{} with these other errors", counted(ids.len(), "message", "messages"));
+        let other = if is_one_box { "" } else { "other " };
+        let label = format!("{} with these {other}errors", counted(ids.len(), "message", "messages"));
         let members = rest.into_iter().map(|it| it.sentence).collect();
-        boxes.push(Tickbox { ids: ids.join(" "), label, is_ticked: !has_unticked, members });
+        boxes.push(Tickbox { ids: ids.join(" "), label, is_ticked, members });
     }
     notes.extend(frame.desk.warning_of_log().await);
     let facts = notes.into_iter().map(|note| ("Warning", note + ".")).collect();
     let groups = causes(&letters, &JobNames::default());
     let (question, mut words, button) =
-        confirmation(&groups, letters.len(), action == JobAction::Discard, has_unticked);
-    if boxes.len() > 1 {
+        confirmation(&groups, letters.len(), action == JobAction::Discard, boxes.len() > 1);
+    if errors_differ {
         words += ". Their errors differ, and only the ticked ones are changed";
     }
     Ok(page(&Confirm {
@@ -145,11 +154,11 @@ fn confirmation(
     groups: &[LetterGroup],
     count: usize,
     is_discarded: bool,
-    has_unticked: bool,
+    has_choice: bool,
 ) -> (String, String, &'static str) {
     let are_jobs = groups.iter().any(|group| group.job().is_some());
     let count = if are_jobs { counted(count, "job", "jobs") } else { counted(count, "message", "messages") };
-    let what = if has_unticked { format!("up to {count}") } else { count };
+    let what = if has_choice { format!("up to {count}") } else { count };
     match (is_discarded, are_jobs) {
         (true, true) => {
             let words = "No relay runs them, and later messages of their order keys can go on";

@@ -157,7 +157,7 @@ async fn a_decision_is_confirmed_first_and_written_once() {
 async fn only_the_dead_letters_that_were_shown_are_sent_again() {
     let (app, _) = console().await;
     let asked = send(&app, &[("person", "anna"), OWN], "/letters", &retry_all(&app, "too large").await).await;
-    assert!(asked.text.contains("Send 3 messages again?"), "{asked:?}");
+    assert!(asked.text.contains("Send up to 3 messages again?"), "{asked:?}");
     assert!(asked.text.contains("of order.charged: message too large"), "{asked:?}");
     let (_, ids) = asked.text.split_once(r#"name="ids" value=""#).expect("the messages that were shown");
     let one = ids.split([' ', '"']).next().expect("an id");

@@ -9,6 +9,7 @@ mod customers;
 mod embedded;
 mod empty_results;
 mod guesses;
+mod letters;
 mod log;
 mod model;
 mod operator;

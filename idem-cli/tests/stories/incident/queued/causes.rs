@@ -47,7 +47,8 @@ async fn dead_letters_that_differ_in_an_id_are_one_group_except_in_json(incident
         &["1 dead letter will"],
     )
     .await;
-    let question = shop.shows("/letters", Some(&format!("action=all&ids={all}")), &["Retry 11 jobs?"]).await;
+    let question =
+        shop.shows("/letters", Some(&format!("action=all&ids={all}")), &["Retry up to 11 jobs?"]).await;
     let form = format!("action=all&ids={}&why=x&confirmed=yes", posted_ids(&question).join("&ids="));
     shop.shows("/letters", Some(&form), &["11 dead letters will", "503 Too Many"]).await;
     shop.shows("/letters", Some(&format!("action=all&ids={all}")), &["no dead letters any more"]).await;

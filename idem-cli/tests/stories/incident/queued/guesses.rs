@@ -143,7 +143,7 @@ async fn only_the_ticked_errors_of_a_group_are_discarded_and_each_is_logged(it: 
     let boxes: Vec<_> = asked.split(r#"type="checkbox" name="ids" value=""#).skip(1).collect();
     let is_ticked: Vec<_> =
         boxes.iter().map(|it| it.split('>').next().expect("a tag").ends_with("checked")).collect();
-    assert_eq!(is_ticked, [vec![true; 20], vec![false]].concat());
+    assert_eq!(is_ticked, [false; 21]);
     has(&anna.sends("/letters", "action=discard&confirmed=yes&why=none").await, &["Tick at least one"]);
 
     let ids = boxes[1].split('"').next().expect("ids");

@@ -1,0 +1,68 @@
+//! An action on dead letters hits only what a person has chosen, and names what it leaves out.
+
+use super::{
+    operator::{Operator, has},
+    *,
+};
+
+on_both! {
+    two_causes_whose_errors_have_ids_are_parted_by_a_text
+    a_discard_of_different_errors_begins_with_nothing_ticked
+    the_retry_of_a_group_names_the_jobs_that_it_skips
+}
+
+impl Incident {
+    /// A bank has rejected sixty payments, half of them for a closed account.
+    pub(super) async fn bury_rejections(&self) {
+        let error = |id: usize| format!("bank rejected payment P{id} with {}", ["AC04", "AM04"][id % 2]);
+        self.bury("payout.sent", &(1001..=1060).map(error).collect::<Vec<_>>()).await;
+    }
+}
+
+async fn two_causes_whose_errors_have_ids_are_parted_by_a_text(it: Incident) {
+    it.bury_rejections().await;
+    let anna = Operator::at(&it, "anna", "0s").await;
+    assert_eq!(anna.leads_to("/letters", "error=AC04").await, "/letters", "no address has the text");
+    has(&anna.sends("/letters", "error=%3Cb%3E").await, &["No dead letter has this text", "&#60;b&#62;"]);
+    let listed = anna.submits("", &anna.sees("/letters").await, "Filter", "error=AC04").await;
+    let asked = anna.submits("", &listed, "Discard", "action=discard").await;
+    has(&asked, &["Discard 30 messages?", "P1002 with AC04", "P1060 with AC04"]);
+    assert!(!asked.contains("AM04") && !asked.contains(" checked>"), "{asked}");
+    assert_eq!(asked.matches(r#"type="checkbox""#).count(), 1);
+
+    let ticked = asked.replace(r#""> <bdi>30 messages"#, r#"" checked> <bdi>30 messages"#);
+    has(
+        &anna.submits("/letters", &ticked, "confirmed", "why=closed").await,
+        &["30 dead letters were discarded"],
+    );
+    let left = it.tells(&["outbox", "discard", "--dry-run"], 0, &["30 dead letters match"]).await;
+    assert!(!left.contains("AC04"), "{left}");
+}
+
+async fn a_discard_of_different_errors_begins_with_nothing_ticked(it: Incident) {
+    it.bury("order.paid", &[10, 10, 19].map(|code| format!("Kafka error code {code}"))).await;
+    let anna = Operator::at(&it, "anna", "0s").await;
+    for (error, action, heading, ticked) in [
+        ("Kafka", "discard", "Discard up to 3 messages?", 0),
+        ("Kafka", "all", "Send up to 3 messages again?", 2),
+        ("code 10", "discard", "Discard 2 messages?", 1),
+    ] {
+        let ids = it.letters_with(&format!("--error={error}")).await;
+        let asked = anna.sends("/letters", &format!("{ids}&action={action}")).await;
+        assert!(asked.contains(heading) && asked.matches(" checked>").count() == ticked, "{asked}");
+    }
+}
+
+async fn the_retry_of_a_group_names_the_jobs_that_it_skips(it: Incident) {
+    let shop = Shop::of(&it).await;
+    shop.queue("payout", "old", "closed").await;
+    shop.pass(&["payout"], 1).await;
+    shop.elapse(40 * DAY).await;
+    let message = it.jobs(&[], "id").await.remove(0);
+    let name = shop.name("payout", "old");
+    let named = [&*name, message.as_str().expect("an id")];
+    shop.queue("payout", "new", "closed").await;
+    shop.pass(&["payout"], 1).await;
+    shop.shows("/letters", Some(&(it.letters_with("--error=closed").await + "&action=all")), &named).await;
+    it.tells(&["outbox", "retry", "--yes"], 0, &named).await;
+}
