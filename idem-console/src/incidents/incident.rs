@@ -53,9 +53,9 @@ pub(super) struct Tally {
     pub(super) with_open_call: usize,
     /// The operations that have recorded a call or a step.
     pub(super) with_effect: usize,
-    /// The names of the open or last effects, and of the earlier ones. Each list ends one after [`EFFECTS`].
-    pub(super) last_effects: Vec<String>,
-    pub(super) earlier_effects: Vec<String>,
+    /// The names of the open effects, and of those with a result. Each list ends one after [`EFFECTS`].
+    pub(super) open_effects: Vec<String>,
+    pub(super) finished_effects: Vec<String>,
     /// The operations that no worker can finish.
     pub(super) without_request: usize,
     /// The names of the operations that are known to have come again under another key.
@@ -92,13 +92,17 @@ impl Work {
 impl Tally {
     pub(super) fn of(case: &CaseFile) -> Self {
         let open = case.open();
-        let effects: Vec<_> = case.effects().into_iter().rev().map(|it| it.name).collect();
+        let mut finished: Vec<_> =
+            case.effects().into_iter().filter_map(|it| it.result.and(Some(it.name))).collect();
+        // The last ones are named, in the order of their start.
+        let named = finished.len().min(EFFECTS);
+        finished.rotate_right(named);
         Self {
             open_calls: open.len(),
             with_open_call: usize::from(!open.is_empty()),
-            with_effect: usize::from(!effects.is_empty()),
-            last_effects: if open.is_empty() { Vec::from_iter(effects.first().cloned()) } else { open },
-            earlier_effects: effects,
+            with_effect: usize::from(!open.is_empty() || !finished.is_empty()),
+            open_effects: open,
+            finished_effects: finished,
             without_request: usize::from(case.record.request.is_none()),
             twins: Vec::new(),
             is_job: case.is_job(),
@@ -109,15 +113,15 @@ impl Tally {
         self.open_calls += other.open_calls;
         self.with_open_call += other.with_open_call;
         self.with_effect += other.with_effect;
-        add_names(&mut self.last_effects, other.last_effects);
-        add_names(&mut self.earlier_effects, other.earlier_effects);
+        add_names(&mut self.open_effects, other.open_effects);
+        add_names(&mut self.finished_effects, other.finished_effects);
         self.without_request += other.without_request;
         self.is_job |= other.is_job;
     }
 }
 
 /// Keeps one name more than is shown, which tells that there are others.
-pub(super) fn add_names(names: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
+fn add_names(names: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
     for name in more {
         if names.len() <= EFFECTS && !names.contains(&name) {
             names.push(name);

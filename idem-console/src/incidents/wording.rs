@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use super::{
-    incident::{EFFECTS, Incident, Reason, Tally, add_names},
+    incident::{EFFECTS, Incident, Reason, Tally},
     trouble::Trouble,
 };
 use crate::{
@@ -23,12 +23,12 @@ const LONGEST_EFFECT: usize = 40;
 impl Incident {
     /// The consequence, as a number and the rest of its sentence, such as 7 and `calls of refund may have happened`.
     pub(crate) fn headline(&self) -> (usize, String) {
-        let Tally { open_calls, with_open_call, ref last_effects, is_job, .. } = self.tally;
+        let Tally { open_calls, with_open_call, ref open_effects, is_job, .. } = self.tally;
         let by_count = |one, many| if self.count == 1 { one } else { many };
         let words = match (self.state, is_job) {
-            (Trouble::InDoubt, _) if with_open_call == self.count && last_effects != &[HANDLER] => {
+            (Trouble::InDoubt, _) if with_open_call == self.count && open_effects != &[HANDLER] => {
                 let calls = if open_calls == 1 { "call" } else { "calls" };
-                return (open_calls, format!("{calls} of {} may have happened", named(last_effects)));
+                return (open_calls, format!("{calls} of {} may have happened", named(open_effects)));
             }
             (Trouble::InDoubt, _) => {
                 by_count("operation may have done its work", "operations may have done their work")
@@ -55,14 +55,17 @@ impl Incident {
     fn progress(&self) -> String {
         let is_half_done = matches!(self.state, Trouble::Stopped | Trouble::Blocked | Trouble::Abandoned);
         let is_read = matches!(self.reason, Reason::Recorded(_) | Reason::NoneRecorded);
-        let mut effects = self.tally.last_effects.clone();
-        add_names(&mut effects, self.tally.earlier_effects.iter().cloned());
+        let reached = match (&self.tally.finished_effects[..], &self.tally.open_effects[..]) {
+            (finished, []) => format!("a result of {}", named(finished)),
+            ([], open) => format!("the start of {}", named(open)),
+            (finished, open) => format!("a result of {}, and the start of {}", named(finished), named(open)),
+        };
         match self.tally.with_effect {
             _ if !is_half_done => String::new(),
             0 if is_read => ", with no call recorded".to_owned(),
             0 => String::new(),
-            all if all == self.count => format!(" after beginning {}", named(&effects)),
-            some => format!(", {some} of them after beginning {}", named(&effects)),
+            all if all == self.count => format!(" after {reached}"),
+            some => format!(", {some} of them after {reached}"),
         }
     }
 

@@ -57,6 +57,22 @@ fn word(number: u32) -> String {
     number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'a')).collect()
 }
 
+#[tokio::test]
+async fn a_card_names_the_calls_in_their_order_and_tells_which_have_a_result() {
+    let it = Incident::on_sqlite().await;
+    let work = async |mut op: Operation| {
+        for name in ["rate", "reserve", "authorise", "charge", "label"] {
+            let call = async |_| if name == "label" { Err(idem::Fault::unknown("504")) } else { Ok(()) };
+            op.effect(name, Effect::keyed(DAY / 4), call).await?;
+        }
+        Ok::<_, BoxError>(op.complete(StoredResponse::json(201, &())?).await?)
+    };
+    let engine = Engine::new(Arc::clone(&it.store));
+    drop(engine.run(Incident::id(1), Fingerprint::of("a").finish(), &Policy::default(), work).await);
+    it.tells(&[], 0, &["after a result of reserve, authorise, charge and others, and the start of label"])
+        .await;
+}
+
 async fn an_outage_is_one_card_for_each_cause(incident: Incident) {
     let shop = Shop::of(&incident).await;
     shop.shows("/", None, &["No operation is in doubt"]).await;

@@ -70,7 +70,7 @@ async fn charges_that_cannot_be_booked_are_an_incident_from_their_first_run(inci
     }
     let facts = [
         "5 abandoned after a failure",
-        "operations have failed after beginning charge",
+        "operations have failed after a result of charge",
         "only their clients can finish 2, and the worker the others",
         "does not exist",
     ];
@@ -93,7 +93,7 @@ async fn a_blocked_incident_names_its_calls_and_the_orders_that_came_again(incid
     incident.order(11, 1, true, Run::Books).await;
     incident.order(13, 3, true, Run::Books).await;
     let facts =
-        ["3 blocked", "cannot finish after beginning charge", "at least 2 came again under another key"];
+        ["3 blocked", "cannot finish after a result of charge", "at least 2 came again under another key"];
     Shop::of(&incident).await.shows("/", None, &facts).await;
     incident.tells(&[], 0, &facts).await;
 }
