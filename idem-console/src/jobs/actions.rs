@@ -123,7 +123,7 @@ impl JobPlan {
                 plan.problems.push(format!("{} {SKIPPED}", line.label()));
                 continue;
             }
-            match obstacle(desk, action, &line).await? {
+            match obstacle(action, &line) {
                 Some(why) => plan.problems.push(format!("{} {why}", line.label())),
                 None => plan.jobs.push(line),
             }
@@ -222,8 +222,8 @@ impl JobPlan {
 }
 
 /// Says why the action is not possible, as the rest of a sentence that begins with the job.
-async fn obstacle(desk: &Desk, action: JobAction, line: &JobLine) -> Result<Option<String>, Refused> {
-    Ok(match (action, &line.record, line.state) {
+fn obstacle(action: JobAction, line: &JobLine) -> Option<String> {
+    match (action, &line.record, line.state) {
         (_, _, JobState::Done) => Some("is done".to_owned()),
         (
             JobAction::Retry | JobAction::Cancel,
@@ -248,10 +248,9 @@ async fn obstacle(desk: &Desk, action: JobAction, line: &JobLine) -> Result<Opti
             Some(format!("cannot be cancelled, because {why}. If no relay can read it either, discard it"))
         }
         (JobAction::Cancel, Some(id), _) => {
-            let status = desk.store.records().key_status(id).await?;
-            (!matches!(status, KeyStatus::Unknown | KeyStatus::Cancelled)).then(|| not_cancelled(id, &status))
+            (!line.can_be_cancelled()).then(|| not_cancelled(id, &line.status))
         }
-    })
+    }
 }
 
 fn not_cancelled(id: &KeyId, status: &KeyStatus) -> String {

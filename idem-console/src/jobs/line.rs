@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use idem_core::{
-    KeyId,
+    KeyId, KeyStatus,
     admin::{Notes, copy::StoredMessage},
     error::StoreErrorKind,
     outbox::MessageId,
@@ -16,12 +16,13 @@ use crate::{
     Condition, Desk, Refused,
     desk::states::ABANDONED,
     desk::{job_names::job_of_record, store::WITH_CONTENT},
+    lists::operations::reference,
     text::stored_error::{Cause, job_of_topic},
     utc,
 };
 use idem_core::{
     admin::{Decided, LogEntry},
-    store::OperationId,
+    store::{OperationId, state::status},
 };
 
 /// A queued job.
@@ -66,7 +67,12 @@ pub struct JobLine {
     #[serde(skip)]
     pub(super) has_record: bool,
     #[serde(skip)]
-    pub(super) record: Option<KeyId>,
+    pub(super) status: KeyStatus,
+    /// The reference of a call that it has tried.
+    #[serde(skip)]
+    pub(crate) reference: Option<String>,
+    #[serde(skip)]
+    pub(crate) record: Option<KeyId>,
     #[serde(skip)]
     pub(super) message: MessageId,
     #[serde(skip)]
@@ -102,6 +108,8 @@ impl JobLine {
             is_stopped: false,
             is_settled: false,
             has_record: false,
+            status: KeyStatus::Unknown,
+            reference: None,
             words: state.name(),
             key: revealed.map(|(id, _)| id.key().as_str().to_owned()),
             input: revealed.map(|(_, input)| input.clone()),
@@ -131,6 +139,11 @@ impl JobLine {
             }
             None => None,
         }
+    }
+
+    /// Returns whether its key is known, and nothing was done under it.
+    pub(crate) const fn can_be_cancelled(&self) -> bool {
+        self.record.is_some() && matches!(self.status, KeyStatus::Unknown | KeyStatus::Cancelled)
     }
 
     pub(super) fn log_entry(&self, action: JobAction, decided: &Decided) -> LogEntry {
@@ -176,6 +189,8 @@ impl Desk {
             };
             let Some(case) = self.cases_at(now, Vec::from_iter(record)).pop() else { continue };
             line.operation = Some(case.record.operation.to_string());
+            line.status = status(Some(&case.record), now);
+            line.reference = reference(&case);
             line.has_record = !case.record.is_expired(now);
             line.has_ended = case.condition() == Condition::Completed && line.has_record;
             line.is_settled = case.state_name() == ABANDONED

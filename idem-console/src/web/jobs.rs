@@ -86,13 +86,23 @@ async fn show(frame: Frame, id: &str, reveal: bool) -> Page {
         return Ok((StatusCode::NOT_FOUND, page(&notice)).into_response());
     }
     for line in lines.iter().filter(|_| reveal) {
-        tracing::warn!(
-            by = frame.person.name,
-            message_id = line.id,
-            "a person looked at the contents of a job"
-        );
+        log_look(&frame, line);
     }
     Ok(page(&JobPage { frame, lines, warnings }))
+}
+
+fn log_look(frame: &Frame, line: &JobLine) {
+    tracing::warn!(by = frame.person.name, message_id = line.id, "a person looked at the contents of a job");
+}
+
+/// Returns what tells a person whose job this is. Only a person with that privilege sees its key.
+fn identity(frame: &Frame, line: &JobLine) -> Vec<(&'static str, String)> {
+    let mut facts = Vec::from_iter(line.reference.clone().map(|reference| ("Reference", reference)));
+    if let Some(id) = line.record.as_ref().filter(|_| frame.person.reveals) {
+        log_look(frame, line);
+        facts.push(("Key", id.key().as_str().to_owned()));
+    }
+    facts
 }
 
 pub(super) async fn act(
@@ -115,7 +125,8 @@ pub(super) async fn act(
     }
     .or_page(&frame)?;
     if field(&fields, "confirmed").is_none() {
-        let mut facts: Vec<_> = plan.jobs.iter().map(|line| ("Message", line.id.clone())).collect();
+        let mut facts = plan.jobs.first().map_or_default(|line| identity(&frame, line));
+        facts.extend(plan.jobs.iter().map(|line| ("Message", line.id.clone())));
         facts.extend(plan.preview.iter().map(|line| ("Selected", line.clone())));
         facts.extend(plan.warnings.iter().map(|warning| ("Warning", format!("{warning}."))));
         let button = if action == JobAction::Cancel { "Cancel the job" } else { plan.verb() };

@@ -40,7 +40,8 @@ async fn a_cancellation_is_confirmed_first() {
     let job = first_job(&app, "scheduled").await;
     let refused = send(&app, &[("person", "viewer"), OWN], &job, "action=cancel&confirmed=yes").await;
     assert_eq!(refused.status, StatusCode::CONFLICT);
-    assert!(send(&app, &ANNA, &job, "action=cancel").await.text.contains("Cancel the job "));
+    let asked = send(&app, &ANNA, &job, "action=cancel").await.text;
+    assert!(asked.contains("Cancel the job ") && !asked.contains("for order-"), "the key is hidden: {asked}");
     assert_eq!(see(&app, "anna", &job).await.status, StatusCode::OK);
     assert_eq!(
         send(&app, &ANNA, &job, "action=cancel&why=x&confirmed=yes").await.status,

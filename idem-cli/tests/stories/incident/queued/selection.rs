@@ -90,6 +90,26 @@ async fn a_preview_counts_the_jobs_by_name_and_cause_with_their_times(incident: 
 }
 
 #[tokio::test]
+async fn a_page_offers_only_a_cancellation_that_can_succeed_and_names_its_job() {
+    let incident = Incident::on_sqlite().await;
+    let shop = Shop::of(&incident).await;
+    shop.queue("payout", "po_1", "call").await;
+    shop.pass(&["payout"], 20).await;
+    assert!(!shop.shows("/job/po_1", None, &["Retry"]).await.contains("Cancel the job"));
+
+    let engine = on_either!(shop, store => Engine::new(store.clone()));
+    let refund = Job::new(&engine, "refund", async |mut op: Operation, order: String| {
+        let call = async |_| Err::<(), _>(idem::Fault::not_done("429"));
+        Ok(op.effect(EffectName::from("refund").reference(order), Effect::keyed(DAY / 4), call).await?)
+    });
+    shop.queue("refund", "<i>re_1", "ORD-7").await;
+    refund.run("<i>re_1", "ORD-7".to_owned()).await.expect_err("refused");
+    let path = format!("/job/{}", shop.name("refund", "<i>re_1"));
+    shop.shows(&path, None, &["Cancel the job"]).await;
+    shop.shows(&path, Some("action=cancel"), &["<dd>&#60;i&#62;re_1", "<dd>ORD-7"]).await;
+}
+
+#[tokio::test]
 async fn a_preview_of_many_causes_lists_each() {
     let incident = Incident::on_sqlite().await;
     let shop = Shop::of(&incident).await;
