@@ -157,9 +157,9 @@ impl Desk {
         plan.has_matches |= !said.is_empty();
         comparison.refuse_reused(calls, &mut said, &mut warnings);
         for (call, rows) in &mut said {
-            if !columns.has_known_kind(reading, calls.is_named_exactly(*call)) {
+            if let Some(why) = columns.unknown_kind(reading, calls.is_named_exactly(*call)) {
                 let by_reference = rows.iter_mut().filter(|it| it.is_by_reference && it.says.is_ok());
-                by_reference.for_each(|it| it.says = Err(causes::unknown_kind(self.audience)));
+                by_reference.for_each(|it| it.says = Err(why.clone()));
             }
         }
         for it in said.values().flatten() {

@@ -99,6 +99,27 @@ async fn an_id_without_a_digit_is_booked_and_compared_like_any_other() {
 }
 
 #[tokio::test]
+async fn a_row_with_only_a_reference_is_asked_for_what_is_still_missing() {
+    let it = Incident::on_sqlite().await.with_earlier(["re_1001", "re_1002"], 1).await;
+    let file = export(&[("Sale", "Completed", "re_1003", 1)]);
+    let flags =
+        ["--status-column=Type", "--where=Type=Sale", ABOUT_REFUNDS, "--happened=Sale=<Transaction ID>"];
+    let said = it.reconcile(&file, &[&flags[..], &["--dry-run"]].concat()).await.text;
+    assert!(said.contains("another column than the status") && !said.contains("(--effect)"), "{said}");
+    let flags = [&flags[..], &["--all-rows"]].concat();
+    assert_eq!(it.preview(&file, &flags, &[]).await, ["re_1003 invoice 1"]);
+}
+
+#[tokio::test]
+async fn a_file_without_a_match_shows_a_cell_that_was_compared() {
+    let it = Incident::on_sqlite().await;
+    it.send(1, "13708974323", None).await;
+    let cell = r#"The column "Reference" was compared, and its first cell is "13708974323.0""#;
+    let file = "Reference,Status,ID\n13708974323.0,Paid,ch_1";
+    assert_eq!(it.preview(file, &["--happened=Paid"], &[cell]).await, NONE);
+}
+
+#[tokio::test]
 async fn any_shape_overrides_the_guess_that_a_number_was_rounded() {
     let it = Incident::on_sqlite().await.with_earlier(["8835511210680001", "8835511210680002"], 1).await;
     let file = "key,status,id\nK1,happened,8835511210689870";

@@ -29,14 +29,21 @@ pub(super) fn choose_the_effect(effect: &str, audience: Audience) -> String {
     format!(". If all kept rows are about {}, say so{}", label(effect), Flag::Effect.named_for(audience))
 }
 
-pub(super) fn unknown_kind(audience: Audience) -> String {
-    format!(
-        "it matches only by its reference, which a payment shares with its refund; say which effect the rows are \
-         about{}, and either keep only its rows with a filter{} or say that all rows are about it{}",
-        Flag::Effect.named_for(audience),
+/// Asks for what a person has not said yet about the kind of the rows.
+pub(super) fn unknown_kind(is_effect_named: bool, are_rows_named: bool, audience: Audience) -> String {
+    let effect = Flag::Effect.after("say which effect the rows are about", audience);
+    let rows = format!(
+        "either keep only the rows of that effect with a filter on another column than the status{}, or say that \
+         all kept rows are about it{}",
         Flag::Where.named_for(audience),
         Flag::AllRows.named_for(audience)
-    )
+    );
+    let missing = match (is_effect_named, are_rows_named) {
+        (true, _) => rows,
+        (false, true) => effect,
+        (false, false) => format!("{effect}, and {rows}"),
+    };
+    format!("it matches only by its reference, which a payment shares with its refund; {missing}")
 }
 
 /// A row names several calls in doubt.

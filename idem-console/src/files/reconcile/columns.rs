@@ -5,12 +5,14 @@ use std::cmp::Reverse;
 use super::{
     Reading,
     calls::{Calls, STATUS, VERSION},
+    causes,
 };
 use crate::{
     Refused,
     files::sheet::{Row, Sheet, Widths, column, undecoded},
     text::escape::label,
     text::flag::Audience,
+    text::format::clipped,
 };
 
 const KEYS: [&str; 4] = ["provider key", "idempotency key", "key", "operation"];
@@ -131,11 +133,13 @@ impl<'a> Columns<'a> {
         self.filter.as_ref().is_none_or(|(at, value)| row.cell(*at).to_lowercase() == *value)
     }
 
-    /// Whether it is known which kind of call the kept rows are about. A payment has the reference of its refund.
-    pub(super) fn has_known_kind(&self, reading: &Reading, is_effect_named: bool) -> bool {
+    /// Says why it is unknown which kind of call the kept rows are about. A payment has the reference of its refund.
+    pub(super) fn unknown_kind(&self, reading: &Reading, is_effect_named: bool) -> Option<String> {
         let is_filtered = self.filter.as_ref().is_some_and(|(at, _)| Some(*at) != self.status);
+        let are_rows_named = is_filtered || reading.is_of_one_kind;
         // Only our own list has a version.
-        self.version.is_some() || is_effect_named && (is_filtered || reading.is_of_one_kind)
+        let is_known = self.version.is_some() || is_effect_named && are_rows_named;
+        (!is_known).then(|| causes::unknown_kind(is_effect_named, are_rows_named, self.audience))
     }
 
     /// The result that is used unless a person gives one.
@@ -153,10 +157,19 @@ impl<'a> Columns<'a> {
             ),
             None => format!(
                 "No cell has the provider key or the reference of a call{} in doubt. A reference has to fill its \
-                 cell, in the same spelling",
-                calls.chosen_effect().map_or_default(|it| format!(" of {}", label(it)))
+                 cell, in the same spelling{}",
+                calls.chosen_effect().map_or_default(|it| format!(" of {}", label(it))),
+                self.first_key().unwrap_or_default()
             ),
         }
+    }
+
+    /// Shows what a spreadsheet may have made of the keys, in a sentence after a full stop.
+    fn first_key(&self) -> Option<String> {
+        let at = self.key?;
+        let cell = self.rows.iter().map(|row| row.cell(at)).find(|cell| !cell.is_empty())?;
+        let name = self.header.cell(at);
+        Some(format!(". The column {name:?} was compared, and its first cell is {:?}", clipped(cell, 100)))
     }
 }
 
