@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use axum::{
     Router,
-    extract::{DefaultBodyLimit, OriginalUri, Request, State},
+    extract::{DefaultBodyLimit, NestedPath, OriginalUri, Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     middleware::{self, Next},
     response::{IntoResponse as _, Response},
@@ -46,7 +46,7 @@ mod stops;
 ///     let admin = parts.extensions.get::<Admin>()?;
 ///     Some(Person::new(&admin.mail).decides(admin.on_call))
 /// });
-/// let app: Router = Router::new().nest("/admin/idem", console.router()); // add the layer of your login
+/// let app: Router = Router::new().nest_service("/admin/idem", console.router()); // add the layer of your login
 /// # Ok::<_, idem_core::BoxError>(()) })?;
 /// # Ok::<_, idem_core::BoxError>(())
 /// ```
@@ -115,7 +115,7 @@ impl Console {
         Self { mounted_at: Some(path.into().trim_end_matches('/').to_owned()), ..self }
     }
 
-    /// The pages, to nest in your own router.
+    /// The pages, to nest in your own router. With `nest_service`, their path may also end with a slash.
     pub fn router(self) -> Router {
         // A browser adds to the size of a file when it sends it as the text of a form.
         let large = DefaultBodyLimit::max(2 * Sheet::MAX);
@@ -150,6 +150,8 @@ struct Frame {
     desk: Desk,
     /// The path under which the console is mounted.
     base: String,
+    /// The address of the first page.
+    home: String,
     place: String,
     person: Person,
     /// Allows the style and the script of this page.
@@ -158,13 +160,6 @@ struct Frame {
     here: &'static str,
     /// Whether the page answers a form. No browser keeps it then, so its links open in a new tab.
     is_of_form: bool,
-}
-
-impl Frame {
-    /// The address of the first page. A nested router has no slash at its end.
-    fn home(&self) -> &str {
-        if self.base.is_empty() { "/" } else { &self.base }
-    }
 }
 
 /// Checks the person and the origin of a write.
@@ -197,10 +192,12 @@ async fn respond(console: Console, person: Person, original: Uri, request: Reque
     let (mut parts, body) = request.into_parts();
     let inner = parts.uri.path().trim_end_matches('/');
     let base = original.path().trim_end_matches('/');
+    let unwritten = if parts.method.is_safe() { "" } else { " Nothing was written." };
+    let failed = |why: String| (StatusCode::SERVICE_UNAVAILABLE, why + unwritten).into_response();
     let place = match timeout(PATIENCE, console.desk.place()).await {
         Ok(Ok(place)) => place,
-        Ok(Err(error)) => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into_response(),
-        Err(_) => return (StatusCode::SERVICE_UNAVAILABLE, "The database does not answer.").into_response(),
+        Ok(Err(error)) => return failed(format!("{error}.")),
+        Err(_) => return failed("The database does not answer.".to_owned()),
     };
     let here = match inner.split('/').nth(1) {
         Some("operations" | "operation" | "find" | "found") => "operations",
@@ -208,9 +205,13 @@ async fn respond(console: Console, person: Person, original: Uri, request: Reque
         Some("decisions") => "decisions",
         Some(_) | None => "",
     };
+    let base = console.mounted_at.unwrap_or_else(|| base.strip_suffix(inner).unwrap_or(base).to_owned());
+    // A router that is nested with a slash at its end has no page without it.
+    let has_slash = parts.extensions.get::<NestedPath>().is_some_and(|it| it.as_str().ends_with('/'));
     let frame = Frame {
         desk: console.desk,
-        base: console.mounted_at.unwrap_or_else(|| base.strip_suffix(inner).unwrap_or(base).to_owned()),
+        home: if has_slash || base.is_empty() { format!("{base}/") } else { base.clone() },
+        base,
         place,
         person,
         nonce: Uuid::new_v4().simple().to_string(),

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{
     Frame,
-    page::{Fields, OrPage as _, Page, field, incident_is_over, page, query},
+    page::{Failure, Fields, OrPage as _, Page, field, incident_is_over, page, query},
 };
 use crate::{
     CaseFile, Choice, Desk, Refused,
@@ -268,7 +268,8 @@ struct DecidedPage {
 /// Shows the decisions, and writes them once they are confirmed.
 pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     frame.may_decide()?;
-    let (cases, mut problems) = seen(&frame.desk, &fields).await.or_page(&frame)?;
+    let (cases, mut problems) =
+        seen(&frame.desk, &fields).await.or_page(&frame).map_err(Failure::unwritten)?;
     let by_name: HashMap<_, _> = fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let get = |name: &str| by_name.get(name).copied().unwrap_or_default();
     let (mut all, is_confirmed) = (Vec::new(), by_name.contains_key("confirmed"));

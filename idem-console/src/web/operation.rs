@@ -132,7 +132,7 @@ pub(super) async fn submit(
         Some("retry") => stops::give(frame, &id, false, fields).await,
         _ => decide(frame, &id, fields).await,
     };
-    submitted.map_err(|failure| failure.about(&id))
+    submitted.map_err(|failure| failure.about(&id).unwritten())
 }
 
 async fn reveal(frame: Frame, id: &str) -> Page {

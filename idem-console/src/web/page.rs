@@ -26,9 +26,15 @@ pub(super) struct Failure {
     refused: Refused,
     /// The operation whose form has failed, as its address names it.
     operation: Option<String>,
+    /// Whether a failure of the store has come before any write.
+    is_unwritten: bool,
 }
 
 impl Failure {
+    pub(super) fn unwritten(self) -> Self {
+        Self { is_unwritten: true, ..self }
+    }
+
     /// Lets the page link to this operation, unless it is gone.
     pub(super) fn about(self, operation: &str) -> Self {
         let exists = !matches!(self.refused, Refused::NotFound(_));
@@ -42,7 +48,12 @@ pub(super) trait OrPage<T> {
 
 impl<T, E: Into<Refused>> OrPage<T> for Result<T, E> {
     fn or_page(self, frame: &Frame) -> Result<T, Failure> {
-        self.map_err(|error| Failure { frame: frame.clone().into(), refused: error.into(), operation: None })
+        self.map_err(|error| Failure {
+            frame: frame.clone().into(),
+            refused: error.into(),
+            operation: None,
+            is_unwritten: false,
+        })
     }
 }
 
@@ -75,13 +86,16 @@ struct Undecided {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let Self { frame, refused, operation } = self;
+        let Self { frame, refused, operation, is_unwritten } = self;
         let (status, title) = status_and_title(&refused);
         let text = match missing_method(&refused) {
             Some(method) => format!(
                 "This needs the optional method {method}. The store does not implement it, or a wrapper does \
                  not forward it."
             ),
+            None if is_unwritten && matches!(refused, Refused::Store(_)) => {
+                format!("{refused}. Nothing was written.")
+            }
             None => refused.to_string(),
         };
         let notice = match operation {

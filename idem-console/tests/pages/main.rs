@@ -33,7 +33,7 @@ async fn console() -> (Router, Desk) {
         let name = parts.headers.get("person")?.to_str().ok()?;
         Some(Person::new(name).decides(name != "viewer").reveals(name == "support"))
     });
-    (Router::new().nest("/admin/idem", console.router()), desk)
+    (Router::new().nest_service("/admin/idem", console.router()), desk)
 }
 
 async fn ask(app: &Router, request: Request<Body>) -> Page {
@@ -91,6 +91,20 @@ async fn only_people_whom_the_application_names_see_a_page() {
         assert!(page.text.contains(r#"href="/admin/idem/jobs""#), "links lead to where it is mounted");
         assert!(!page.text.contains("Check this decision"), "{page:?}");
         assert!(!page.text.contains("order-10") && !page.text.contains("acct_7"), "secrets are hidden");
+    }
+}
+
+#[tokio::test]
+async fn a_slash_at_the_end_of_its_path_hides_no_page() {
+    let (app, desk) = console().await;
+    assert!(see(&app, "anna", "/").await.text.contains(r#"href="/admin/idem" aria-current"#));
+    let app = Router::new().nest("/admin/idem/", Console::new(desk, |_| Some(Person::new("a"))).router());
+    for path in ["/", "/jobs"] {
+        let page = see(&app, "anna", path).await.text;
+        assert!(
+            page.contains(r#"href="/admin/idem/""#) && page.contains(r#"href="/admin/idem/jobs""#),
+            "{page}"
+        );
     }
 }
 

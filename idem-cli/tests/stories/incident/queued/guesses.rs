@@ -225,6 +225,33 @@ async fn a_single_decision_that_was_overtaken_links_to_its_operation() {
 }
 
 #[tokio::test]
+async fn a_decision_without_its_database_says_that_nothing_was_written() {
+    let it = Incident::on_sqlite().await;
+    it.lose([1]).await;
+    let (path, version) = it.page_of("order-1").await;
+    let id = path.trim_start_matches("/operation/");
+    let one = format!("version={version}&why=x&outcome+charge=not+done&confirmed=yes");
+    let many = format!("seen={id}@{version}&why=x&outcome+{id}+charge=not+done&confirmed=yes");
+    let store = SqliteStore::connect(&it.url).await.expect("a store");
+    let console =
+        Console::new(Desk::new(store.clone()), |_| Some(Person::new("anna").decides(true))).router();
+    sqlx::raw_sql("DROP TABLE idempotency_key").execute(store.pool()).await.expect("dropped");
+    // First only the records cannot be read, and then nothing can.
+    for _ in 0..2 {
+        for (path, form) in [(&*path, &one), ("/doubts/decide", &many)] {
+            let request = Request::post(path).header("sec-fetch-site", "same-origin");
+            let request = request.header("content-type", "application/x-www-form-urlencoded");
+            let response = console.clone().oneshot(request.body(form.clone()).expect("a request")).await;
+            let (head, body) = response.expect("a response").into_parts();
+            let body = to_bytes(body, usize::MAX).await.expect("a body");
+            has(str::from_utf8(&body).expect("text"), &["Nothing was written", "database"]);
+            assert_eq!(head.status, 503);
+        }
+        store.pool().close().await;
+    }
+}
+
+#[tokio::test]
 async fn a_stop_that_has_failed_is_tried_again_by_a_reload() {
     let it = Incident::on_sqlite().await;
     let shop = Shop::of(&it).await;
