@@ -39,7 +39,7 @@ pub(crate) struct Log {
     /// Only the entries of the person with exactly this name
     #[arg(long, value_name = "NAME")]
     pub(crate) by: Option<String>,
-    /// Only those about this operation: its name, its id, its reference or the client's key; or the id of a message
+    /// Only those about the operations with this name, id, reference or client's key, or about the message with this id
     ///
     /// Once its record is gone, give its id or its name. A name or a message is looked for in 20,000 entries at a time.
     #[arg(long, allow_hyphen_values = true)]
