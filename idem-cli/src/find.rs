@@ -64,14 +64,16 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
             summary.name,
             none(summary.route),
             summary.created_at,
-            jobs.state_of(case).to_owned(),
+            jobs.state_of(case).to_string(),
             none(status),
+            none(line.reference),
             found.why(case).to_owned(),
             none(note),
         ]
     });
     let note = if found.has_part_of_reference() { WHOLE_REFERENCE } else { "" };
-    let records = table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "MATCH", "NOTE"], rows);
+    let records =
+        table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "REFERENCE", "MATCH", "NOTE"], rows);
     let limits = if is_content_searched { NEWEST_ONLY } else { "" };
     Ok((format!("{untried}{records}\n{others}{limits}{note}{warnings}"), code))
 }

@@ -73,7 +73,7 @@ pub(crate) fn table_of(lines: &[Line]) -> String {
             summary.name.clone(),
             summary.created_at.clone(),
             none(summary.route.clone()),
-            (*words).to_owned(),
+            words.to_string(),
             line.note().map_or(response.clone(), |note| format!("{response} ({note})")),
             none(reference.clone()),
         ]

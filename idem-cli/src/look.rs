@@ -107,7 +107,7 @@ pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
         [
             it.label().to_owned(),
             it.job.clone(),
-            it.words.to_owned(),
+            it.words.to_string(),
             tries,
             none(it.next_try.clone()),
             none(cause),

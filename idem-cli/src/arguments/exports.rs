@@ -33,7 +33,7 @@ pub(crate) struct Reconcile {
     /// statuses, or if the file has no status column.
     #[arg(long, value_name = "STATUS[=RESULT]")]
     pub(crate) happened: Vec<String>,
-    /// Rows with this status did not happen, so the worker or the next request calls the provider again
+    /// Rows with this status did not happen, so the worker or the next request may call the provider again
     #[arg(long, value_name = "STATUS")]
     pub(crate) not_done: Vec<String>,
     /// Leave out the rows with this status, so that the other rows of their calls decide

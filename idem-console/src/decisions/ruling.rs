@@ -222,7 +222,7 @@ impl Desk {
                 };
                 facts.push(format!("{label} did not happen{}", if has_new_keys { " (new key)" } else { "" }));
                 words.push(format!(
-                    "{label}{reference} did not happen, and the {} calls it{caveat}",
+                    "{label}{reference} did not happen, and the {} may call it{caveat}",
                     next_caller(case)
                 ));
                 doubt =

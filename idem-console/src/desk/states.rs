@@ -1,6 +1,6 @@
 //! The one name that people see for each state, and the sentence that explains it. The manual has the same.
 
-use super::case::{CaseFile, Condition};
+use std::fmt;
 
 pub(crate) const ABANDONED: &str = "abandoned";
 
@@ -28,18 +28,71 @@ pub(crate) fn meaning(state: &str) -> Option<&'static str> {
     MEANINGS.into_iter().find(|(name, _)| *name == state).map(|(_, meaning)| meaning)
 }
 
-impl Condition {
-    /// The name on pages and in the command's text.
-    pub const fn state_name(self) -> &'static str {
-        if matches!(self, Self::Abandoned) { ABANDONED } else { self.words() }
+/// The state of an operation or a queued job, as pages and the command show it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Badge {
+    InDoubt,
+    Stopped,
+    Blocked,
+    Abandoned,
+    Running,
+    Completed,
+    /// It has a response, but has given up a call.
+    CompletedWithoutCall,
+    Cancelled,
+    Free,
+    NotKept,
+    NeedsRetry,
+    NotDone,
+    Failed,
+    Scheduled,
+    Waiting,
+    Failing,
+    Dead,
+    Done,
+}
+
+impl Badge {
+    pub(crate) const fn words(self) -> &'static str {
+        match self {
+            Self::InDoubt => "in doubt",
+            Self::Stopped => "stopped",
+            Self::Blocked => "blocked",
+            Self::Abandoned => ABANDONED,
+            Self::Running => "running",
+            Self::Completed | Self::CompletedWithoutCall => "completed",
+            Self::Cancelled => "cancelled",
+            Self::Free => "free",
+            Self::NotKept => "answered, not kept",
+            Self::NeedsRetry => "in need of a retry",
+            Self::NotDone => "not done",
+            Self::Failed => "failed",
+            Self::Scheduled => "scheduled",
+            Self::Waiting => "waiting",
+            Self::Failing => "failing",
+            Self::Dead => "dead",
+            Self::Done => "done",
+        }
+    }
+
+    /// Its class in the style of the pages.
+    pub(crate) const fn tone(self) -> &'static str {
+        match self {
+            Self::InDoubt | Self::Blocked | Self::Stopped | Self::Dead => "bad",
+            Self::Completed | Self::Done => "good",
+            Self::Running | Self::Waiting => "busy",
+            Self::CompletedWithoutCall | Self::Free | Self::NotDone | Self::Scheduled | Self::Cancelled => {
+                "plain"
+            }
+            Self::Abandoned | Self::NotKept | Self::NeedsRetry | Self::Failed | Self::Failing => "warn",
+        }
     }
 }
 
-impl CaseFile {
-    /// The name of its state on pages and in the command's text.
-    pub(crate) fn state_name(&self) -> &'static str {
-        let is_abandoned = self.condition() == Condition::Abandoned && !self.is_blocked();
-        if is_abandoned { ABANDONED } else { self.words() }
+impl fmt::Display for Badge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.words())
     }
 }
 

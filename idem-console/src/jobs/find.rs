@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     CaseFile, Desk, Refused,
-    desk::{job_names::job_of_record, search_result::Found, store::optional},
+    desk::{job_names::job_of_record, search_result::Found, states::Badge, store::optional},
     search::{gap::Gap, terms::whole},
     text::{sanitize::bare, stored_error::job_of_topic},
 };
@@ -70,7 +70,7 @@ impl JobLine {
 impl<W> Found<JobLine, W> {
     /// Returns the state of an operation for people. The key of a job is free between two tries, so only its
     /// message tells that the job goes on.
-    pub fn state_of(&self, case: &CaseFile) -> &'static str {
+    pub fn state_of(&self, case: &CaseFile) -> Badge {
         let queued = self.items.iter().find(|line| line.name == Some(case.name()));
         queued.filter(|_| case.is_failed_job()).map_or(case.state_name(), |line| line.words)
     }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{JobAction, JobState};
 use crate::{
     Condition, Desk, Refused,
-    desk::states::ABANDONED,
+    desk::states::Badge,
     desk::{job_names::job_of_record, store::WITH_CONTENT},
     lists::operations::reference,
     text::stored_error::{Cause, job_of_topic},
@@ -55,7 +55,7 @@ pub struct JobLine {
     pub is_stopped: bool,
     /// The state for people, which is `cancelled`, `in doubt` or `stopped` if the key is.
     #[serde(skip)]
-    pub words: &'static str,
+    pub words: Badge,
     /// Why its content cannot be read.
     pub unreadable: Option<String>,
     pub key: Option<String>,
@@ -110,7 +110,7 @@ impl JobLine {
             has_record: false,
             status: KeyStatus::Unknown,
             reference: None,
-            words: state.name(),
+            words: state.badge(),
             key: revealed.map(|(id, _)| id.key().as_str().to_owned()),
             input: revealed.map(|(_, input)| input.clone()),
             unreadable: content.err(),
@@ -193,7 +193,7 @@ impl Desk {
             line.reference = reference(&case);
             line.has_record = !case.record.is_expired(now);
             line.has_ended = case.condition() == Condition::Completed && line.has_record;
-            line.is_settled = case.state_name() == ABANDONED
+            line.is_settled = case.state_name() == Badge::Abandoned
                 && case.open().is_empty()
                 && !Notes::of(&case.record).findings().is_empty();
             (line.is_cancelled, line.is_in_doubt) =

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr, time::SystemTime};
 use idem_core::{admin::copy::StoredMessage, error::Invalid};
 use serde::Serialize;
 
-use crate::text::stored_error::Cause;
+use crate::{desk::states::Badge, text::stored_error::Cause};
 
 /// What the message of a job waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -43,12 +43,16 @@ impl JobState {
     }
 
     pub(crate) const fn name(self) -> &'static str {
+        self.badge().words()
+    }
+
+    pub(super) const fn badge(self) -> Badge {
         match self {
-            Self::Scheduled => "scheduled",
-            Self::Waiting => "waiting",
-            Self::Failing => "failing",
-            Self::Dead => "dead",
-            Self::Done => "done",
+            Self::Scheduled => Badge::Scheduled,
+            Self::Waiting => Badge::Waiting,
+            Self::Failing => Badge::Failing,
+            Self::Dead => Badge::Dead,
+            Self::Done => Badge::Done,
         }
     }
 }

@@ -16,9 +16,14 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    CaseFile, Condition, Desk, Refused, Summary,
-    desk::states::ABANDONED,
-    text::{escape::route_words, format::clipped, stored_error::for_people, time::Time},
+    CaseFile, Desk, Refused, Summary,
+    desk::states::{ABANDONED, Badge},
+    text::{
+        escape::{label, route_words},
+        format::clipped,
+        stored_error::for_people,
+        time::Time,
+    },
 };
 
 /// The most characters of a cause in a list.
@@ -48,6 +53,8 @@ pub struct Line {
     /// In an operation that has ended, only an effect with a result counts here.
     #[serde(rename = "reference")]
     reference_in_json: Option<String>,
+    /// The effects whose result is that of `give_up_after`.
+    given_up: Vec<String>,
     /// Only if they were asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
@@ -65,7 +72,7 @@ pub struct Line {
     #[serde(skip)]
     pub(crate) request: Option<(Fingerprint, SystemTime)>,
     #[serde(skip)]
-    pub words: &'static str,
+    pub words: Badge,
     #[serde(skip)]
     pub(crate) stopped: bool,
     /// Why it waits, if it does.
@@ -197,6 +204,7 @@ impl Line {
             blocked: case.is_blocked(),
             reference: of_unsettled_call.or_else(|| reference.clone()),
             reference_in_json: if has_ended { recorded_reference(case) } else { reference },
+            given_up: case.given_up(),
             account: None,
             key: None,
             unsettled: case.unsettled_note(),
@@ -205,7 +213,7 @@ impl Line {
                 .then_some((case.record.fingerprint, case.record.created_at)),
             // The key of a job is free between two tries, but a relay may still run it.
             words: if case.is_failed_job() && !case.needs_retry() {
-                Condition::Free.words()
+                Badge::Failed
             } else {
                 case.state_name()
             },
@@ -218,11 +226,17 @@ impl Line {
     /// What a person must not overlook beside its state.
     pub fn note(&self) -> Option<String> {
         let twin = self.twin.as_ref().map(|twin| format!("the same request as {twin}, with another key"));
-        self.unsettled
-            .clone()
+        let given_up = match &self.given_up[..] {
+            [] => None,
+            [effect] => Some(format!("{} given up, not done", label(effect))),
+            [first, others @ ..] => {
+                Some(format!("{} and {} more given up, not done", label(first), others.len()))
+            }
+        };
+        [self.unsettled.clone(), given_up, twin]
             .into_iter()
-            .chain(twin)
-            .reduce(|unsettled, twin| format!("{unsettled}; {twin}"))
+            .flatten()
+            .reduce(|all, note| format!("{all}; {note}"))
     }
 
     /// The route for people.
@@ -274,7 +288,7 @@ impl Desk {
                 page => page?,
             };
             for case in self.cases_at(now, page.records) {
-                if words.is_some_and(|words| words != case.state_name()) {
+                if words.is_some_and(|words| words != case.state_name().words()) {
                     continue;
                 }
                 if lines.len() == limit {

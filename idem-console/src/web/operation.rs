@@ -17,7 +17,7 @@ use super::{
 use crate::{
     CaseFile, CaseReport, Choice, Condition, Desk, Details, Refused, Ruling,
     decisions::ruling::resumes,
-    desk::{job_names::job_of_record, search_result::Found},
+    desk::{job_names::job_of_record, search_result::Found, states::Badge},
     jobs::JobLine,
     lists::operations::Line,
     operation::timeline::Event,
@@ -34,7 +34,7 @@ struct OperationPage<'a> {
     job: Option<&'a str>,
     it: &'a Details,
     report: &'a CaseReport,
-    state: &'static str,
+    state: Badge,
     choice: Choice,
     events: &'a [Event],
     /// The last decision, unless a run has followed it.

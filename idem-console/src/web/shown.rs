@@ -1,19 +1,8 @@
-//! How the pages show times, numbers and states.
+//! How the pages show times, numbers and names.
 
 /// A time of [`utc`](crate::utc) as people read it.
 pub(super) fn when(utc: &str) -> String {
     utc.trim_end_matches('Z').replace('T', " ")
-}
-
-/// The class of a state's badge.
-pub(super) fn tone(words: &str) -> &'static str {
-    match words {
-        "in doubt" | "blocked" | "stopped" | "dead" => "bad",
-        "completed" | "done" => "good",
-        "running" | "waiting" => "busy",
-        "free" | "not done" | "scheduled" | "cancelled" => "plain",
-        _ => "warn",
-    }
 }
 
 /// A number with commas between its thousands.

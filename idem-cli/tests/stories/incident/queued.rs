@@ -19,6 +19,7 @@ mod searches;
 mod selection;
 mod shop;
 mod states;
+mod storefront;
 mod truth;
 mod words;
 
@@ -381,7 +382,7 @@ async fn a_preview_warns_of_a_paid_twin(incident: Incident) {
     assert!(shop.job("payout").run("k", "call".to_owned()).await.is_err());
     let version = incident.json(&["show", "k"]).await["version"].as_str().expect("a version").to_owned();
     let settle = ["settle", &format!("k@{version}"), "--not-done=pay", "--why", "checked", "--dry-run"];
-    incident.tells(&settle, 0, &["the worker or the next run calls it"]).await;
+    incident.tells(&settle, 0, &["the worker or the next run may call it"]).await;
 }
 
 async fn an_incomplete_count_of_retries_says_so(incident: Incident) {

@@ -43,7 +43,7 @@ impl Desk {
         for (call, [happened, not_done]) in said {
             let Some(case) = calls.case(call) else { continue };
             let (rows, what) = match Notes::of(&case.record).is_finding(call.effect) {
-                false if !happened.is_empty() => (happened, "happened, but its next run calls it again"),
+                false if !happened.is_empty() => (happened, "happened, but its next run may call it again"),
                 true if happened.is_empty() && !not_done.is_empty() => {
                     (not_done, "did not happen, but it has a result")
                 }

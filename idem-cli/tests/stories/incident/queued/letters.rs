@@ -11,16 +11,9 @@ on_both! {
     the_retry_of_a_group_names_the_jobs_that_it_skips
 }
 
-impl Incident {
-    /// A bank has rejected sixty payments, half of them for a closed account.
-    pub(super) async fn bury_rejections(&self) {
-        let error = |id: usize| format!("bank rejected payment P{id} with {}", ["AC04", "AM04"][id % 2]);
-        self.bury("payout.sent", &(1001..=1060).map(error).collect::<Vec<_>>()).await;
-    }
-}
-
 async fn two_causes_whose_errors_have_ids_are_parted_by_a_text(it: Incident) {
-    it.bury_rejections().await;
+    let error = |id: usize| format!("bank rejected payment P{id} with {}", ["AC04", "AM04"][id % 2]);
+    it.bury("payout.sent", &(1001..=1060).map(error).collect::<Vec<_>>()).await;
     let anna = Operator::at(&it, "anna", "0s").await;
     assert_eq!(anna.leads_to("/letters", "error=AC04").await, "/letters", "no address has the text");
     has(&anna.sends("/letters", "error=%3Cb%3E").await, &["No dead letter has this text", "&#60;b&#62;"]);

@@ -37,8 +37,10 @@ async fn a_refused_call_is_listed_and_found_by_its_order(it: Incident) {
     }
     assert_eq!(it.json(&["list"]).await["operations"][0]["reference"], "ORD-1001");
     assert_eq!(it.json(&["doubts", "--all"]).await[0]["reference"], "ORD-1001");
-    it.tells(&["find", "payment failed for ORD-1001"], 0, &[&name]).await;
+    it.tells(&["find", "payment failed for ORD-1001"], 0, &[&name, "ORD-1001"]).await;
+    it.tells(&["show", &name], 0, &["no result", "ORD-1001"]).await;
     let anna = Operator::at(&it, "anna", "0s").await;
+    has(&anna.sees(&it.page_of(&name).await.0).await, &["no result"]);
     for path in ["/", "/operations", &it.page_of(&name).await.0] {
         has(&anna.sees(path).await, &["ORD-1001"]);
     }
