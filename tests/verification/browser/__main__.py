@@ -3,7 +3,8 @@
 It opens the demo, or with --export the incident of idem-cli/tests/stories/incident.rs in DATABASE_URL.
 With --dead-jobs it opens the bad deploy of incident/queued.rs there, and with --outage the doubts of
 incident/queued/cards.rs. With --haste it clicks twice and goes back, in the trouble of
-incident/queued/truth.rs. With --embedded it uses the application of incident/queued/embedded.rs.
+incident/queued/truth.rs. With --embedded it uses the application of incident/queued/embedded.rs,
+and with --storefront the service of incident/queued/storefront.rs.
 The pictures go to IDEM_PICTURES, or to a temporary folder. Needs Debian's chromium and chromium-driver.
 """
 
@@ -16,6 +17,7 @@ from pathlib import Path
 from driver import ENTER, SPACE, Browser, browser
 from embedded import work_embedded
 from haste import act_in_haste
+from storefront import work_the_storefront
 
 # What a laptop's browser shows of a page, in pixels.
 LAPTOP: tuple[int, int] = (1280, 600)
@@ -299,6 +301,7 @@ def main() -> None:
     parser.add_argument("--outage", type=Path, help="the provider's file for the outage of three causes")
     parser.add_argument("--haste", type=Path, help="the provider's file for the hasty operator")
     parser.add_argument("--embedded", help="the address of an application that has the console")
+    parser.add_argument("--storefront", action="store_true", help="work through the bad day of a service")
     arguments = parser.parse_args()
     has_database = any(value for name, value in vars(arguments).items() if name != "idem")
     store = os.environ["DATABASE_URL"].partition(":")[0] if has_database else "demo"
@@ -326,6 +329,8 @@ def main() -> None:
                 act_in_haste(it, arguments.idem, arguments.haste)
             elif arguments.embedded:
                 work_embedded(it, arguments.embedded)
+            elif arguments.storefront:
+                work_the_storefront(it)
             elif arguments.dead_jobs:
                 retry_dead_jobs(it)
             else:

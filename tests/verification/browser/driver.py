@@ -76,6 +76,20 @@ class Browser:
         button = {ELEMENT: self.find(f'//button[normalize-space()="{text}"]')}
         self.script("const it = arguments[0]; setTimeout(() => it.click(), 100); it.click()", button)
 
+    @contextmanager
+    def new_tab(self, text: str) -> Iterator[None]:
+        """Clicks what opens a new tab, and closes that afterwards."""
+        first = self.send("/window", method="GET")
+        self.click(text)
+        limit = time.monotonic() + PATIENCE
+        while not (others := set(self.send("/window/handles", method="GET")) - {first}):
+            if time.monotonic() > limit:
+                raise RuntimeError(f"{text} opens no tab")
+        self.send("/window", {"handle": others.pop()})
+        yield
+        self.send("/window", method="DELETE")
+        self.send("/window", {"handle": first})
+
     def delay(self, milliseconds: int) -> None:
         conditions = {"latency": milliseconds, "download_throughput": -1, "upload_throughput": -1}
         self.send("/chromium/network_conditions", {"network_conditions": conditions})

@@ -13,9 +13,8 @@ def search_lines_of_a_log(it: Browser) -> None:
     it.see("1 found", "has one word of the text", "not tried on the references", picture="line-word")
     search(it, '"POST /orders/ORD-2001/refund HTTP/1.1" 503')
     it.see("1 found", "the text has its whole reference", picture="line-found")
-    it.click("ORD-2001")
-    it.see("Check this decision")
-    it.send("/back")
+    with it.new_tab("ORD-2001"):
+        it.see("Check this decision")
     it.see("1 found", "the text has its whole reference", "not tried on the references")
 
 
@@ -25,7 +24,7 @@ def discard_one_of_two_errors(it: Browser) -> None:
     it.click("Show all dead letters")
     it.click("Discard")
     it.see("3 events of order.paid: Kafka error code 10", "error code 19", picture="boxes")
-    it.press('//label[contains(., "code 19")]/input')
+    it.press('//label[contains(., "code 10")]/input')
     it.write("Why?", "too large for good")
     it.click("Discard")
     it.see("3 dead letters were discarded", "Kafka error code 19")
