@@ -157,7 +157,10 @@ impl Desk {
         plan.has_matches |= !said.is_empty();
         comparison.refuse_reused(calls, &mut said, &mut warnings);
         for (call, rows) in &mut said {
-            if let Some(why) = columns.unknown_kind(reading, calls.is_named_exactly(*call)) {
+            let is_effect_named = calls.is_named_exactly(*call);
+            if !columns.has_known_kind(reading, is_effect_named) {
+                let why =
+                    causes::unknown_kind(is_effect_named, columns.keeps_one_kind(reading), self.audience);
                 let by_reference = rows.iter_mut().filter(|it| it.is_by_reference && it.says.is_ok());
                 by_reference.for_each(|it| it.says = Err(why.clone()));
             }

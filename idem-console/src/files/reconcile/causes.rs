@@ -30,7 +30,7 @@ pub(super) fn choose_the_effect(effect: &str, audience: Audience) -> String {
 }
 
 /// Asks for what a person has not said yet about the kind of the rows.
-pub(super) fn unknown_kind(is_effect_named: bool, are_rows_named: bool, audience: Audience) -> String {
+pub(super) fn unknown_kind(is_effect_named: bool, keeps_one_kind: bool, audience: Audience) -> String {
     let effect = Flag::Effect.after("say which effect the rows are about", audience);
     let rows = format!(
         "either keep only the rows of that effect with a filter on another column than the status{}, or say that \
@@ -38,7 +38,7 @@ pub(super) fn unknown_kind(is_effect_named: bool, are_rows_named: bool, audience
         Flag::Where.named_for(audience),
         Flag::AllRows.named_for(audience)
     );
-    let missing = match (is_effect_named, are_rows_named) {
+    let missing = match (is_effect_named, keeps_one_kind) {
         (true, _) => rows,
         (false, true) => effect,
         (false, false) => format!("{effect}, and {rows}"),

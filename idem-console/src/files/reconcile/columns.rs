@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use super::{
     Reading,
     calls::{Calls, STATUS, VERSION},
-    causes,
 };
 use crate::{
     Refused,
@@ -133,13 +132,14 @@ impl<'a> Columns<'a> {
         self.filter.as_ref().is_none_or(|(at, value)| row.cell(*at).to_lowercase() == *value)
     }
 
-    /// Says why it is unknown which kind of call the kept rows are about. A payment has the reference of its refund.
-    pub(super) fn unknown_kind(&self, reading: &Reading, is_effect_named: bool) -> Option<String> {
-        let is_filtered = self.filter.as_ref().is_some_and(|(at, _)| Some(*at) != self.status);
-        let are_rows_named = is_filtered || reading.is_of_one_kind;
+    /// Whether it is known which kind of call the kept rows are about. A payment has the reference of its refund.
+    pub(super) fn has_known_kind(&self, reading: &Reading, is_effect_named: bool) -> bool {
         // Only our own list has a version.
-        let is_known = self.version.is_some() || is_effect_named && are_rows_named;
-        (!is_known).then(|| causes::unknown_kind(is_effect_named, are_rows_named, self.audience))
+        self.version.is_some() || is_effect_named && self.keeps_one_kind(reading)
+    }
+
+    pub(super) fn keeps_one_kind(&self, reading: &Reading) -> bool {
+        reading.is_of_one_kind || self.filter.as_ref().is_some_and(|(at, _)| Some(*at) != self.status)
     }
 
     /// The result that is used unless a person gives one.
