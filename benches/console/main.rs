@@ -130,6 +130,7 @@ fn pages(shop: &Shop) -> Vec<Page> {
         find("find the provider key of a recent charge", &recent.provider_key("charge").hex(), "/operation/"),
         find("find the id of a recent charge", &format!("ch_{}", shop.records - 998), "/operation/"),
         find("find a line of a log", &format!("ERROR failed key={}", old.id.key().as_str()), "1 found"),
+        find("find a sentence", "Where is my order ORD-1005? I paid on 2027-01-08", "0 found"),
         find("find a text that none has", "nothing", "0 found"),
         find("find a provider key that none has", &"0".repeat(32), "0 found"),
     ]
