@@ -23,8 +23,8 @@ use crate::{
 const SAMPLE: u32 = 100;
 
 /// Even if all earlier results were `null`, they may all have been declines.
-const MISSING: &str = "is missing: give what the call has returned, such as the id of its charge. The result null \
-    is only for a decline or for a call that returns nothing";
+const MISSING: &str = "is missing: give what the call has returned, such as its id at the provider. The result \
+    null is only for a decline or for a call that returns nothing";
 
 const BARE_NULL: &str = "is a bare null, and no earlier result was null. For the text, write \"null\" with its \
     quotes. For none, as after a decline, decide only those operations in a pass of their own, each with all its \
