@@ -58,8 +58,7 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
     }
     let rows = listed.into_iter().map(|listed| {
         let age = none(listed.age_seconds.map(ago));
-        let reference = listed.reference.or(listed.next_reference);
-        let Listed { waiting, blocked, stopped, stored, order, failure, first_open, .. } = listed;
+        let Listed { waiting, blocked, stopped, stored, order, failure, first_open, reference, .. } = listed;
         let also = if stopped { ", and stopped" } else { "" };
         let failure = match (failure, order.filter(|_| stopped)) {
             (Some(failure), Some(order)) => Some(format!("{failure} ({order})")),
@@ -108,7 +107,7 @@ pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
         [
             it.label().to_owned(),
             it.job.clone(),
-            it.words.to_owned(),
+            it.words.to_string(),
             tries,
             none(it.next_try.clone()),
             none(cause),
@@ -124,13 +123,13 @@ pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
 }
 
 pub(crate) async fn log(desk: &Desk, arguments: arguments::Log, json: bool) -> Output {
-    let subject = match &arguments.operation {
-        Some(text) => desk.subject_in_log(text).await?,
-        None => String::new(),
+    let subjects = match &arguments.operation {
+        Some(text) => desk.subjects_in_log(text).await?,
+        None => Vec::new(),
     };
     let [by, cursor] = [arguments.by, arguments.cursor].map(Option::unwrap_or_default);
-    let is_filtered = !subject.is_empty() || !by.is_empty() || !cursor.is_empty();
-    let log = desk.log(&LogQuery { by, subject, cursor }, arguments.limit).await?;
+    let is_filtered = !subjects.is_empty() || !by.is_empty() || !cursor.is_empty();
+    let log = desk.log(&LogQuery { by, subjects, cursor }, arguments.limit).await?;
     log_warnings(&log.warnings);
     if json {
         return json_lines(&log.lines);

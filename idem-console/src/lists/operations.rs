@@ -16,9 +16,14 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    CaseFile, Condition, Desk, Refused, Summary,
-    desk::states::ABANDONED,
-    text::{escape::route_words, format::clipped, stored_error::for_people, time::Time},
+    CaseFile, Desk, Refused, Summary,
+    desk::states::{ABANDONED, Badge},
+    text::{
+        escape::{label, route_words},
+        format::clipped,
+        stored_error::for_people,
+        time::Time,
+    },
 };
 
 /// The most characters of a cause in a list.
@@ -48,6 +53,8 @@ pub struct Line {
     /// In an operation that has ended, only an effect with a result counts here.
     #[serde(rename = "reference")]
     reference_in_json: Option<String>,
+    /// The effects whose result is that of `give_up_after`.
+    given_up: Vec<String>,
     /// Only if they were asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
@@ -65,7 +72,7 @@ pub struct Line {
     #[serde(skip)]
     pub(crate) request: Option<(Fingerprint, SystemTime)>,
     #[serde(skip)]
-    pub words: &'static str,
+    pub words: Badge,
     #[serde(skip)]
     pub(crate) stopped: bool,
     /// Why it waits, if it does.
@@ -160,24 +167,20 @@ pub(super) fn cursor_text((time, operation): (SystemTime, OperationId)) -> Strin
     format!("{nanos}-{}", Uuid::from_bytes(operation.to_bytes()).simple())
 }
 
-/// The reference of the first open effect, or else the last reference.
+/// The reference of the first open effect, or else of the last one with a result, or else of the last refused call.
 pub(crate) fn reference(case: &CaseFile) -> Option<String> {
+    recorded_reference(case).or_else(|| references(case).pop())
+}
+
+fn recorded_reference(case: &CaseFile) -> Option<String> {
     let (notes, effects) = (Notes::of(&case.record), case.effects());
     let open = effects.iter().filter(|effect| effect.result.is_none());
     open.chain(effects.iter().rev()).find_map(|effect| notes.reference(&effect.name)).map(ToOwned::to_owned)
 }
 
-/// The references of its effects, and of the calls that were found not done.
+/// The references of all its calls, whatever became of them.
 pub(crate) fn references(case: &CaseFile) -> Vec<String> {
-    let notes = Notes::of(&case.record);
-    let effects = case.effects().into_iter().map(|effect| effect.name).chain(notes.findings());
-    effects.filter_map(|effect| notes.reference(&effect).map(ToOwned::to_owned)).collect()
-}
-
-/// The reference of a call that was found not done. It is no recorded effect until the next run makes it.
-pub(super) fn of_next_call(record: &Record) -> Option<String> {
-    let notes = Notes::of(record);
-    notes.findings().iter().find_map(|effect| notes.reference(effect)).map(ToOwned::to_owned)
+    Notes::references(&case.record).into_iter().map(|(_, reference)| reference).collect()
 }
 
 /// The last failure of an operation that waits, or else the reason of its stop.
@@ -194,13 +197,14 @@ fn cause(case: &CaseFile) -> Option<String> {
 impl Line {
     /// Makes the line of an operation.
     pub fn of(case: &CaseFile) -> Self {
-        let reference = reference(case);
+        let (reference, has_ended) = (reference(case), case.record.state.ended_at().is_some());
         let of_unsettled_call = case.unsettled_calls(false).into_iter().find_map(|it| it.reference);
         Self {
             summary: case.summary(),
             blocked: case.is_blocked(),
-            reference: of_unsettled_call.or_else(|| reference.clone()).or_else(|| of_next_call(&case.record)),
-            reference_in_json: reference,
+            reference: of_unsettled_call.or_else(|| reference.clone()),
+            reference_in_json: if has_ended { recorded_reference(case) } else { reference },
+            given_up: case.given_up(),
             account: None,
             key: None,
             unsettled: case.unsettled_note(),
@@ -209,7 +213,7 @@ impl Line {
                 .then_some((case.record.fingerprint, case.record.created_at)),
             // The key of a job is free between two tries, but a relay may still run it.
             words: if case.is_failed_job() && !case.needs_retry() {
-                Condition::Free.words()
+                Badge::Failed
             } else {
                 case.state_name()
             },
@@ -222,11 +226,17 @@ impl Line {
     /// What a person must not overlook beside its state.
     pub fn note(&self) -> Option<String> {
         let twin = self.twin.as_ref().map(|twin| format!("the same request as {twin}, with another key"));
-        self.unsettled
-            .clone()
+        let given_up = match &self.given_up[..] {
+            [] => None,
+            [effect] => Some(format!("{} given up, not done", label(effect))),
+            [first, others @ ..] => {
+                Some(format!("{} and {} more given up, not done", label(first), others.len()))
+            }
+        };
+        [self.unsettled.clone(), given_up, twin]
             .into_iter()
-            .chain(twin)
-            .reduce(|unsettled, twin| format!("{unsettled}; {twin}"))
+            .flatten()
+            .reduce(|all, note| format!("{all}; {note}"))
     }
 
     /// The route for people.
@@ -278,7 +288,7 @@ impl Desk {
                 page => page?,
             };
             for case in self.cases_at(now, page.records) {
-                if words.is_some_and(|words| words != case.state_name()) {
+                if words.is_some_and(|words| words != case.state_name().words()) {
                     continue;
                 }
                 if lines.len() == limit {

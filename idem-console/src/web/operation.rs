@@ -17,7 +17,7 @@ use super::{
 use crate::{
     CaseFile, CaseReport, Choice, Condition, Desk, Details, Refused, Ruling,
     decisions::ruling::resumes,
-    desk::{job_names::job_of_record, search_result::Found},
+    desk::{job_names::job_of_record, search_result::Found, states::Badge},
     jobs::JobLine,
     lists::operations::Line,
     operation::timeline::Event,
@@ -34,7 +34,7 @@ struct OperationPage<'a> {
     job: Option<&'a str>,
     it: &'a Details,
     report: &'a CaseReport,
-    state: &'static str,
+    state: Badge,
     choice: Choice,
     events: &'a [Event],
     /// The last decision, unless a run has followed it.
@@ -132,7 +132,7 @@ pub(super) async fn submit(
         Some("retry") => stops::give(frame, &id, false, fields).await,
         _ => decide(frame, &id, fields).await,
     };
-    submitted.map_err(|failure| failure.about(&id))
+    submitted.map_err(|failure| failure.about(&id).unwritten())
 }
 
 async fn reveal(frame: Frame, id: &str) -> Page {

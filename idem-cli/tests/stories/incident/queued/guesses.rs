@@ -18,7 +18,7 @@ on_both! {
     nothing_is_guessed_or_lost_by_clicks
 }
 
-fn form(text: &str) -> String {
+pub(super) fn form(text: &str) -> String {
     let url = reqwest::Url::parse_with_params("http://form", [("text", text)]).expect("an address");
     url.query().expect("a query").to_owned()
 }
@@ -112,11 +112,9 @@ async fn the_result_of_a_search_has_an_address_that_another_process_shows(it: In
     it.pay(71, json!("ch_71")).await.expect("paid");
     let (anna, bob) = (Operator::at(&it, "anna", "0s").await, Operator::at(&it, "bob", "0s").await);
     for (text, parts) in [
-        ("25 EUR", &["55 found", "leaves out 15 matches"][..]),
-        (
-            "failed account=acct_1 charge=ch_71",
-            &["Operations of the account", "one word of the text", "not tried"],
-        ),
+        ("EUR", &["55 found", "leaves out 15 matches"][..]),
+        ("acct_1", &["Operations of the account", "the text has only its account"]),
+        ("ch_71", &["1 found", "a result or its response has the text"]),
     ] {
         let address = anna.leads_to("/find", &form(text)).await;
         assert!(
@@ -145,7 +143,7 @@ async fn only_the_ticked_errors_of_a_group_are_discarded_and_each_is_logged(it: 
     let boxes: Vec<_> = asked.split(r#"type="checkbox" name="ids" value=""#).skip(1).collect();
     let is_ticked: Vec<_> =
         boxes.iter().map(|it| it.split('>').next().expect("a tag").ends_with("checked")).collect();
-    assert_eq!(is_ticked, [vec![true; 20], vec![false]].concat());
+    assert_eq!(is_ticked, [false; 21]);
     has(&anna.sends("/letters", "action=discard&confirmed=yes&why=none").await, &["Tick at least one"]);
 
     let ids = boxes[1].split('"').next().expect("ids");
@@ -224,6 +222,33 @@ async fn a_single_decision_that_was_overtaken_links_to_its_operation() {
     it.reconcile(format!("key,status\n{},not done\n", it.key(1)), &["--yes"]).await;
     let refused = anna.submits(&path, &asked, "confirmed", "").await;
     has(&refused, &["Nothing was written", &format!(r#"href="{path}""#)]);
+}
+
+#[tokio::test]
+async fn a_decision_without_its_database_says_that_nothing_was_written() {
+    let it = Incident::on_sqlite().await;
+    it.lose([1]).await;
+    let (path, version) = it.page_of("order-1").await;
+    let id = path.trim_start_matches("/operation/");
+    let one = format!("version={version}&why=x&outcome+charge=not+done&confirmed=yes");
+    let many = format!("seen={id}@{version}&why=x&outcome+{id}+charge=not+done&confirmed=yes");
+    let store = SqliteStore::connect(&it.url).await.expect("a store");
+    let console =
+        Console::new(Desk::new(store.clone()), |_| Some(Person::new("anna").decides(true))).router();
+    sqlx::raw_sql("DROP TABLE idempotency_key").execute(store.pool()).await.expect("dropped");
+    // First only the records cannot be read, and then nothing can.
+    for _ in 0..2 {
+        for (path, form) in [(&*path, &one), ("/doubts/decide", &many)] {
+            let request = Request::post(path).header("sec-fetch-site", "same-origin");
+            let request = request.header("content-type", "application/x-www-form-urlencoded");
+            let response = console.clone().oneshot(request.body(form.clone()).expect("a request")).await;
+            let (head, body) = response.expect("a response").into_parts();
+            let body = to_bytes(body, usize::MAX).await.expect("a body");
+            has(str::from_utf8(&body).expect("text"), &["Nothing was written", "database"]);
+            assert_eq!(head.status, 503);
+        }
+        store.pool().close().await;
+    }
 }
 
 #[tokio::test]
