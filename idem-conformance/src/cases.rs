@@ -200,7 +200,7 @@ list! { ($)
         replay_lasts_as_long_as_retention
             "an answer is replayed until the end of its retention and not after it, swept or not"
         replay_keeps_every_byte_of_the_body
-            "a body comes back byte for byte: empty, NUL, not UTF-8, JSON with repeated names"
+            "a body comes back byte for byte: empty, NUL, not UTF-8, JSON with spaces and unsorted or repeated names"
         replay_takes_a_large_body "a body of 1 MiB comes back whole"
         replay_distinguishes_no_body_from_an_empty_one
             "204, an empty 200, null and an empty object stay different answers"

@@ -65,7 +65,7 @@ pub(super) async fn replay_lasts_as_long_as_retention(bench: &Bench) {
 
 pub(super) async fn replay_keeps_every_byte_of_the_body(bench: &Bench) {
     let every_byte: Vec<u8> = (0..=u8::MAX).collect();
-    let bodies: [&[u8]; 12] = [
+    let bodies: [&[u8]; 13] = [
         b"",
         b"x",
         b"\0",
@@ -75,6 +75,8 @@ pub(super) async fn replay_keeps_every_byte_of_the_body(bench: &Bench) {
         b"\\x41",
         b"\r\n\r\n",
         b"{\"b\":1,\"a\":1e2,\"a\":2, \"u\":\"\\u0000\"}\n",
+        // `jsonb` refuses the NUL above, so a store may keep that body as bytes and still rewrite this one.
+        b"{ \"b\" : 1,  \"a\":2 }",
         "\u{e9} e\u{301} \u{1f4b6}".as_bytes(),
         b"null",
         &every_byte,

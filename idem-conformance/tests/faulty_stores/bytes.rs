@@ -6,6 +6,7 @@ use idem_core::{
     Fingerprint, StoredResponse,
     store::{RecoveryPoint, StoredRequest},
 };
+use serde_json::Value;
 
 use crate::defect::Defect;
 
@@ -17,6 +18,7 @@ pub(crate) fn response(wrong: Option<Defect>, response: &StoredResponse) -> Stor
     match wrong {
         Some(Defect::StatusForgotten) => status = 200,
         Some(Defect::BodyAsText) => body = as_text(&body).into(),
+        Some(Defect::BodyAsJsonb) => body = as_jsonb(&body).map_or(body, Into::into),
         Some(Defect::BodyCut) => body.truncate(65_535),
         Some(Defect::BodyNullIfEmpty) if body.is_empty() => body = "null".into(),
         Some(Defect::HeadersInMap) => {
@@ -59,4 +61,23 @@ pub(crate) fn halved(fingerprint: Fingerprint) -> Fingerprint {
 
 fn as_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
+}
+
+/// The text that Postgres makes of a `jsonb`. `None` for what that type refuses, which includes an escaped NUL.
+fn as_jsonb(bytes: &[u8]) -> Option<String> {
+    fn text(value: &Value) -> String {
+        match value {
+            Value::Object(members) => {
+                let mut members: Vec<_> = members.iter().collect();
+                members.sort_by_key(|&(name, _)| (name.len(), name));
+                let member =
+                    |&(name, value): &(&String, _)| format!("{}: {}", Value::from(&**name), text(value));
+                format!("{{{}}}", members.iter().map(member).collect::<Vec<_>>().join(", "))
+            }
+            Value::Array(items) => format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(", ")),
+            other => other.to_string(),
+        }
+    }
+    let value = serde_json::from_slice(bytes).ok()?;
+    (!as_text(bytes).contains("\\u0000")).then(|| text(&value))
 }

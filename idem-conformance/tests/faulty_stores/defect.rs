@@ -86,6 +86,7 @@ defects! {
     HeadersInMap "keeps headers in a map" [replay_keeps_headers_as_they_were]
     HeadersAsText "keeps header values as UTF-8" [replay_keeps_headers_as_they_were]
     BodyAsText "keeps bodies as UTF-8" [replay_keeps_every_byte_of_the_body]
+    BodyAsJsonb "keeps a body as `jsonb` where that type takes it" [replay_keeps_every_byte_of_the_body]
     BodyCut "keeps only 65,535 bytes of a body" [replay_takes_a_large_body]
     BodyNullIfEmpty "keeps an empty body as null" [replay_distinguishes_no_body_from_an_empty_one]
     StatusForgotten "replays everything as 200"

@@ -185,6 +185,7 @@ fn a_failure_shows_the_input_and_the_rule() {
         (Defect::AnsweredBeforeWritten, "uncommitted"),
         (Defect::BodyCut, "(65535 bytes in all)\n  likely cause: is the column or the value too short"),
         (Defect::BodyAsText, "came back as \""),
+        (Defect::BodyAsJsonb, "parsed and written again"),
         (Defect::HeadersInMap, "likely cause: are the headers kept in a map"),
         (Defect::LeaseWrittenByAppClock, "likely cause: does the store use the database's clock"),
         (Defect::CheckThenInsert, "likely cause: these calls ran at the same time"),
