@@ -40,8 +40,9 @@ pub(crate) const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLos
 pub(crate) const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
 
 pub(crate) const OVERLAP: &str = "these calls ran at the same time. Does each write read the record and then the clock, and store \
-    its result, under one lock or one checked swap? Is the record read again after a lost swap? Does a sweep check \
-    a record again as it deletes it? Can an index or a cache be stale?";
+    its result, under one lock or one checked swap? `SELECT … FOR UPDATE` locks nothing for a new key, which has no \
+    row yet. Is the record read again after a lost swap or a conflicting `INSERT`? Does a sweep check a record again \
+    as it deletes it? Can an index or a cache be stale?";
 
 /// The time at which a case stops repeating, so that a slow store gets fewer rounds instead of a failure.
 #[derive(Clone, Copy)]

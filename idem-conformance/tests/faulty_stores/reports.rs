@@ -189,6 +189,7 @@ fn a_failure_shows_the_input_and_the_rule() {
         (Defect::HeadersInMap, "likely cause: are the headers kept in a map"),
         (Defect::LeaseWrittenByAppClock, "likely cause: does the store use the database's clock"),
         (Defect::CheckThenInsert, "likely cause: these calls ran at the same time"),
+        (Defect::CheckThenInsert, "`SELECT … FOR UPDATE` locks nothing for a new key"),
     ] {
         let verdict =
             (0..TRIES).map(|_| trial::run(wrong(defect), defect.killers()[0])).find(Verdict::is_rejected);
