@@ -9,14 +9,14 @@ mod snippets {
     struct Changelog;
     #[doc = include_str!("compat/pre_0_1/README.md")]
     struct FirstUpgrade;
+    #[doc = include_str!("../docs/guides/backends.md")]
+    struct Backends;
     #[doc = include_str!("../docs/guides/events.md")]
     struct Events;
     #[doc = include_str!("../docs/guides/existing.md")]
     struct Existing;
     #[doc = include_str!("../docs/guides/handlers.md")]
     struct Handlers;
-    #[doc = include_str!("../docs/guides/jobs.md")]
-    struct Jobs;
     #[doc = include_str!("../docs/guides/postgres.md")]
     struct Postgres;
     #[doc = include_str!("../docs/guides/testing.md")]

@@ -21,12 +21,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::create_dir(&copies)?;
     for page in pages {
         let mut text = fs::read_to_string(&page)?;
-        if RUSTDOC.iter().any(|path| page.as_os_str() == *path) {
+        let is_rustdoc = RUSTDOC.iter().any(|path| page.as_os_str() == *path);
+        if is_rustdoc {
             text = text.replace("```rust,ignore", "```rust");
         }
         let items: Vec<_> = text.split("```rust").skip(1).flat_map(copied).collect();
         if let Some(name) = page.file_stem().filter(|_| !items.is_empty()) {
-            let name = name.to_string_lossy().to_lowercase();
+            // A guide may have the same name.
+            let prefix = if is_rustdoc { "rustdoc_" } else { "" };
+            let name = format!("{prefix}{}", name.to_string_lossy().to_lowercase());
             fs::write(copies.join(format!("{name}.rs")), items.join("\n"))?;
             names.push(name);
         }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::rig::{A_DAY, Checked};
 
-handlers_of!("backends");
+handlers_of!("rustdoc_backends");
 
 const PAYOUT: JobName<u64> = JobName::new("payout");
 const PATIENCE: Duration = Duration::from_mins(1);

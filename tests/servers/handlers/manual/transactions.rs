@@ -139,7 +139,7 @@ mod readme_on_postgres {
 mod tenants {
     use super::*;
 
-    handlers_of!("tenants");
+    handlers_of!("rustdoc_tenants");
 
     #[tokio::test]
     async fn the_order_has_the_tenant_of_its_scope() {
