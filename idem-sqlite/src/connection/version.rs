@@ -10,10 +10,12 @@ pub(super) async fn check(connection: &mut SqliteConnection) -> Result<(), Failu
     if !has_wal_reset_bug(&version) {
         return Ok(());
     }
+    // sqlx 0.8 locks the old version through a driver that may be off, and `cargo tree` then leaves it out.
     Err(Failure::invalid(format!(
         "SQLite {version} has the WAL-reset bug, which can lose commits: update libsqlite3-sys to 0.37 or later \
-         (0.38.2 with `bundled-sqlcipher`), or the dependency that `cargo tree -i libsqlite3-sys` names. Or move the keys to Postgres with `idem copy`, \
-         and never to an empty store"
+         (0.38.2 with `bundled-sqlcipher`). For that, upgrade sqlx 0.8, even if you use it only for Postgres, and any \
+         other dependency that `cargo tree -i libsqlite3-sys` names. Or keep the keys in Postgres; move existing ones \
+         with `idem copy`, and never to an empty store"
     )))
 }
 
