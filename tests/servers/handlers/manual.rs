@@ -21,8 +21,10 @@ mod holds;
 mod jobs;
 mod one_at_a_time;
 mod receipt;
+mod shared_file;
 mod transactions;
 mod transfer;
+mod withdrawal;
 mod without_faults;
 
 use std::{cell::RefCell, fmt::Display};
