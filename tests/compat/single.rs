@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use axum::{extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
+use axum::{Extension, extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
 use idem::{Effect, Fault, Operation, Problem, Reply, StoredResponse, engine::EffectName};
 
 use crate::{
     backend::Backend,
-    shop::{Shop, Trouble},
+    shop::{Member, Shop, Trouble},
 };
 
 const A_DAY: Effect = Effect::keyed(Duration::from_hours(24));
 
 /// In the data of 0.1.11, the claim of a key that begins with `first` has carried the start record of its call.
-pub(crate) const REQUESTS: [(&str, Trouble); 12] = [
+pub(crate) const REQUESTS: [(&str, Trouble); 14] = [
     ("firstcharge-claimed", Trouble::Crash("start")),
     ("firstcharge-in-charge", Trouble::Crash("charge")),
     ("firstmail-claimed", Trouble::Crash("start")),
@@ -24,6 +24,8 @@ pub(crate) const REQUESTS: [(&str, Trouble); 12] = [
     ("settled-finished", Trouble::Crash("end")),
     ("settled-finished-and-failed", Trouble::Timeout("end")),
     ("export-not-kept", Trouble::None),
+    ("member-in-charge", Trouble::Crash("charge")),
+    ("sealedmember-in-charge", Trouble::Crash("charge")),
     ("rent-tried", Trouble::None),
     ("rent-given-up", Trouble::Crash("refund")),
 ];
@@ -51,6 +53,16 @@ async fn call<S: Backend>(
     let result: String = op.effect(name, effect, |key| shop.call(name, key)).await?;
     shop.reach("end").await.map_err(|_| std::io::Error::other("out of order"))?;
     Ok(op.complete(StoredResponse::json(201, &result)?).await?.into())
+}
+
+/// Its stored request has version 2, with the member of `store_extension`.
+pub(crate) async fn member<S: Backend>(
+    mut op: Operation,
+    State(shop): State<Shop<S>>,
+    Extension(member): Extension<Member>,
+) -> Result<Reply, Problem> {
+    let charge: String = op.effect("charge", A_DAY, |key| shop.call("charge", key)).await?;
+    Ok(op.complete(StoredResponse::json(201, &(member, charge))?).await?.into())
 }
 
 /// Its call is always refused. That leaves the note `tried`, and at its age the mark of giving up.

@@ -4,15 +4,21 @@ use std::fmt;
 
 use crate::CaseFile;
 
-/// The method with the address, each header, and the body.
+/// The method with the address, the stored extension, each header, and the body.
 #[derive(Clone)]
 pub struct RequestLines(pub Vec<String>);
 
 impl RequestLines {
     /// Returns `None` for the input of a job, for a sealed request, and for any other encoding.
     pub(super) fn of(case: &CaseFile) -> Option<Self> {
-        let mut rest = case.record.request.as_ref()?.data().strip_prefix(&[1])?;
+        let (version, mut rest) = case.record.request.as_ref()?.data().split_first()?;
+        let extension = match version {
+            1 => None,
+            2 => Some(format!("stored extension: {}", take_text(&mut rest)?)),
+            _ => return None,
+        };
         let mut lines = vec![format!("{} {}", take_text(&mut rest)?, take_text(&mut rest)?)];
+        lines.extend(extension);
         for _ in 0..take_number(&mut rest)? {
             lines.push(format!("{}: {}", take_text(&mut rest)?, take_text(&mut rest)?));
         }

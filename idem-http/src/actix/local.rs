@@ -74,7 +74,8 @@ impl Idempotency {
             (self.scope)(theirs)
         };
         if let Some(scope) = scope {
-            if let Some(name) = self.lacking_extension(theirs, &scope) {
+            (self.copy_to_http)(&theirs.extensions(), request.extensions_mut());
+            if let Some(name) = self.lacking_extension(theirs, request.extensions(), &scope) {
                 request.extensions_mut().insert(Lacking(name));
             }
             request.extensions_mut().insert(scope);
@@ -85,13 +86,19 @@ impl Idempotency {
     }
 
     /// Returns the name of an extension that the handler takes, and that the worker's request would lack.
-    fn lacking_extension(&self, theirs: &HttpRequest, scope: &Scope) -> Option<&'static str> {
+    fn lacking_extension(
+        &self,
+        theirs: &HttpRequest,
+        ours: &http::Extensions,
+        scope: &Scope,
+    ) -> Option<&'static str> {
         let unrestored = self.rules.settings.unrestored.get()?;
         let (of_client, mut of_worker) = (theirs.extensions(), Extensions::new());
         unrestored(&*of_client, &of_worker)?;
         for restore in self.restore_account.iter().chain(&self.restore) {
             restore(scope, &mut of_worker);
         }
+        (self.copy_to_actix)(ours, &mut of_worker);
         unrestored(&*of_client, &of_worker)
     }
 

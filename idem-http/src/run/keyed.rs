@@ -8,7 +8,6 @@ use http_body::Body;
 use idem_core::{
     BoxError, KeyId, Operation,
     engine::{CurrentRun, Prepared},
-    error::Invalid,
     fingerprint::Fingerprints,
     store::StoredRequest,
 };
@@ -78,8 +77,7 @@ impl Idempotency {
         settings.key.check_same(id.key(), &parts.headers, body).map_err(Rejection::MalformedKey)?;
         let fingerprints = settings.fingerprint.of(parts, body);
         let must_store = self.stores(parts);
-        let stored = if must_store { self.stored_request(&id, parts, body, &fingerprints) } else { Ok(None) };
-        let stored = stored.map_err(|invalid| Rejection::of(&invalid.into()))?;
+        let stored = if must_store { self.stored_request(&id, parts, body, &fingerprints)? } else { None };
         let is_too_large = must_store && stored.is_none();
         let prepared = self
             .engine
@@ -118,12 +116,15 @@ impl Idempotency {
         parts: &Parts,
         body: &Bytes,
         fingerprints: &Fingerprints,
-    ) -> Result<Option<StoredRequest>, Invalid> {
+    ) -> Result<Option<StoredRequest>, Rejection> {
         let settings = &self.settings;
+        let extension = settings.extension.map_or(Ok(None), |it| (it.encode)(&parts.extensions));
+        let extension = extension.map_err(|mistake| Rejection::Misconfigured(mistake.into()))?;
         let headers =
             captured::headers(&parts.headers, id.scope(), &settings.fingerprint, fingerprints.current());
         let headers = captured::with_uncompared(headers, parts, id.key(), settings);
-        capture(&self.stored_name(parts), parts, body, &headers)
+        capture(&self.stored_name(parts), parts, body, &headers, extension.as_deref())
+            .map_err(|invalid| Rejection::of(&invalid.into()))
     }
 }
 

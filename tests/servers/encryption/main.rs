@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
 mod markers;
+mod member;
 mod shop;
 mod stories;
 mod suites;
