@@ -53,6 +53,9 @@ fn the_compiler_names_the_correction_of_a_mistake_in_a_service() {
         "this is no wrapped handler for a service",
         "ends with `Ok(tx.complete((StatusCode::CREATED, Json(body))).await?)`",
         "take `OriginalUri` in place of `Uri` or `NestedPath`",
+        "a type that holds only the member's id, like `struct Member(u64)`",
+        "Name that type in `Idempotency::store_extension`",
+        "call `reads_headers_unchecked` instead",
         "a message does nothing until a transaction emits it: `tx.emit(message).await?`",
     ] {
         assert!(said.contains(correction), "{correction}");

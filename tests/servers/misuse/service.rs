@@ -2,7 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use axum::{Router, http::HeaderMap};
+use axum::{
+    Extension, Router,
+    extract::FromRequestParts,
+    http::{HeaderMap, request::Parts},
+};
 use idem::{Delayed, prelude::*, service::Service};
 
 const RECEIPT: JobName<u32> = JobName::new("receipt");
@@ -41,4 +45,25 @@ pub(crate) fn headers_that_the_worker_would_lack(service: &mut Service<()>, idem
     #[cfg(misuse)]
     let _ = service.route("POST /payments", idem.resumable(pay)); //~ E0277
     service.route("POST /payments", idem.resumable(pay).reads_headers(["x-currency"]))
+}
+
+pub(crate) fn user_that_the_worker_would_lack(service: &mut Service<()>, idem: &Idempotency) -> Router {
+    struct User;
+
+    impl<S: Sync> FromRequestParts<S> for User {
+        type Rejection = ();
+
+        fn from_request_parts(_: &mut Parts, _: &S) -> impl Future<Output = Result<Self, ()>> {
+            std::future::ready(Err(()))
+        }
+    }
+
+    #[cfg(misuse)]
+    let pay = async |_: Operation, _: User| "paid";
+    #[cfg(misuse)]
+    let _ = service.route("POST /payments", idem.resumable(pay)); //~ E0277
+    #[cfg(misuse)]
+    let _ = idem.resumable::<_, _, ()>(pay).reads_headers([]); //~ E0277
+    let idem = idem.clone().store_extension::<u64>();
+    service.route("POST /payments", idem.resumable(async |_: Operation, _: Extension<u64>| "paid"))
 }
