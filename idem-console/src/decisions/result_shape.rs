@@ -75,8 +75,7 @@ impl Desk {
                 let decisions = self.store.records().decisions(&record.id).await.ok()?;
                 decisions.iter().any(|it| it.operation == record.operation)
             };
-            let notes = Notes::of(&record);
-            if !was_decided && !notes.is_finding(effect) && !notes.is_voided(effect) {
+            if !was_decided && is_from_call(&Notes::of(&record), effect) {
                 results.extend(serde_json::from_str::<Value>(&result));
             }
         }
@@ -84,13 +83,16 @@ impl Desk {
     }
 }
 
+fn is_from_call(notes: &Notes, effect: &str) -> bool {
+    !notes.is_finding(effect) && !notes.is_voided(effect) && !notes.is_given_up(effect)
+}
+
 /// The results of the other items of a batch: effects of this operation whose names have the same first word.
 fn siblings(case: &CaseFile, effect: &str) -> Vec<Value> {
     let first_word = |name: &str| name.split(|it: char| !it.is_alphabetic()).next().map(str::to_owned);
     let (notes, word) = (Notes::of(&case.record), first_word(effect));
     let recorded = Recorded::of(&case.record).unwrap_or_default().into_iter();
-    let is_from_call = |name: &str| !notes.is_finding(name) && !notes.is_voided(name);
-    let items = recorded.filter(|it| first_word(&it.name) == word && is_from_call(&it.name));
+    let items = recorded.filter(|it| first_word(&it.name) == word && is_from_call(&notes, &it.name));
     items.filter_map(|it| serde_json::from_str(&it.result?).ok()).take(200).collect()
 }
 
