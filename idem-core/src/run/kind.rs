@@ -19,10 +19,6 @@ pub(crate) enum RunKind {
 }
 
 impl RunKind {
-    pub(crate) fn is_repeatable(self) -> bool {
-        self.last_point().is_repeatable()
-    }
-
     /// Returns the point of a run that ends without a response. A repeatable handler's keeps its name, so that the
     /// record also expires after a crash from there on.
     pub(crate) fn last_point(self) -> Point {
