@@ -18,7 +18,9 @@ def without_gaps(file: Path) -> bytes:
         # A database in memory cannot be in WAL mode, which these two bytes of the header ask for.
         copy.deserialize(data[:18] + b"\1\1" + data[20:])
         size: int = copy.execute("PRAGMA page_size").fetchone()[0]
-        pages: list[tuple[int]] = copy.execute("SELECT pageno FROM dbstat WHERE pagetype <> 'overflow'").fetchall()
+        pages: list[tuple[int]] = copy.execute(
+            "SELECT pageno FROM dbstat WHERE pagetype <> 'overflow'"
+        ).fetchall()
     for (number,) in pages:
         start: int = (number - 1) * size
         header: int = start + (100 if number == 1 else 0)

@@ -60,7 +60,10 @@ def audit(heard: dict[str, Answer | None]) -> dict[str, bool]:
         else:
             fates["wrong"] += 1
             print(order, books)
-    print(f"{len(heard)} orders, {service.kills} kills:", ", ".join(f"{n} {it}" for it, n in sorted(fates.items())))
+    print(
+        f"{len(heard)} orders, {service.kills} kills:",
+        ", ".join(f"{n} {it}" for it, n in sorted(fates.items())),
+    )
     return {
         "each order is delivered and charged once, refunded once, or listed": not fates["wrong"],
         "each final response is stored": all(stored.get(order) == it for order, it in heard.items() if it),
