@@ -79,6 +79,8 @@ impl Judge {
             || history.is_stopped
             || history.deaths >= super::DEATHS
             || is_too_old
+            // The worker cannot tell a forgotten commit from a refusal, so it repeats the run only to book a charge.
+            || history.met.has(F::DroppedTransactions) && !has_charge
             || may_take_another_path(&purchase.program)
     }
 
