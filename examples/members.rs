@@ -12,7 +12,7 @@ use std::time::Duration;
 use axum::{
     Extension, Json, Router,
     extract::{Request, State},
-    http::StatusCode,
+    http::{HeaderValue, StatusCode},
     middleware::map_request,
 };
 use idem::{
@@ -39,7 +39,7 @@ struct App {
 
 /// Stands for your authentication, which looks the token up.
 async fn sign_in(mut request: Request) -> Result<Request, StatusCode> {
-    let member = match request.headers().get("authorization").map(|token| token.as_bytes()) {
+    let member = match request.headers().get("authorization").map(HeaderValue::as_bytes) {
         Some(b"Bearer first") => Member(1),
         Some(b"Bearer second") => Member(2),
         _ => return Err(StatusCode::UNAUTHORIZED),

@@ -82,7 +82,7 @@ pub(crate) async fn message_outside_a_transaction(store: PostgresStore) -> Resul
     Ok(())
 }
 
-async fn transfer() -> Result<Json<u32>, Problem> {
+fn transfer() -> Result<Json<u32>, Problem> {
     Err(Problem::new(StatusCode::PAYMENT_REQUIRED, "Not enough funds"))
 }
 
@@ -94,40 +94,40 @@ mod a_result_whose_err_would_commit_its_rows {
 
     async fn on_postgres(tx: postgres::OperationTx) -> Result<Reply, Problem> {
         #[cfg(misuse)]
-        return Ok(tx.complete(transfer().await).await?); //~ E0283
+        return Ok(tx.complete(transfer()).await?); //~ E0283
         #[cfg(not(misuse))]
-        Ok(tx.complete(transfer().await?).await?)
+        Ok(tx.complete(transfer()?).await?)
     }
 
     async fn on_sqlite(tx: sqlite::OperationTx) -> Result<Reply, Problem> {
         #[cfg(misuse)]
-        return Ok(tx.complete(transfer().await).await?); //~ E0283
+        return Ok(tx.complete(transfer()).await?); //~ E0283
         #[cfg(not(misuse))]
-        Ok(tx.complete(transfer().await?).await?)
+        Ok(tx.complete(transfer()?).await?)
     }
 
     async fn after_headers(rows: postgres::WriteSet) -> Result<Reply, Problem> {
         #[cfg(misuse)]
-        return Ok(rows.complete(([("location", "/7")], transfer().await)).await?); //~ E0283
+        return Ok(rows.complete(([("location", "/7")], transfer())).await?); //~ E0283
         #[cfg(not(misuse))]
-        Ok(rows.complete(([("location", "/7")], transfer().await?)).await?)
+        Ok(rows.complete(([("location", "/7")], transfer()?)).await?)
     }
 
     async fn after_a_status_and_headers(rows: sqlite::WriteSet) -> Result<Reply, Problem> {
         #[cfg(misuse)]
-        return Ok(rows.complete((StatusCode::OK, [("location", "/7")], transfer().await)).await?); //~ E0283
+        return Ok(rows.complete((StatusCode::OK, [("location", "/7")], transfer())).await?); //~ E0283
         #[cfg(not(misuse))]
-        Ok(rows.complete((StatusCode::OK, [("location", "/7")], transfer().await?)).await?)
+        Ok(rows.complete((StatusCode::OK, [("location", "/7")], transfer()?)).await?)
     }
 
     async fn with_a_named_body(tx: sqlite::OperationTx) -> Result<Reply<Json<u32>>, Problem> {
         #[cfg(misuse)]
-        return Ok(tx.complete(transfer().await).await?); //~ E0277
+        return Ok(tx.complete(transfer()).await?); //~ E0277
         #[cfg(not(misuse))]
         Ok(tx.complete(Err(Problem::new(StatusCode::PAYMENT_REQUIRED, "Declined"))).await?)
     }
 
     async fn but_an_operation_has_no_rows(op: Operation) -> Result<Reply, Problem> {
-        Ok(op.complete(transfer().await).await?)
+        Ok(op.complete(transfer()).await?)
     }
 }

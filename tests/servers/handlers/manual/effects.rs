@@ -133,9 +133,12 @@ mod abandoned {
     handlers_of!("worker");
 
     async fn ask(what: &str, key: ProviderKey) -> Result<String, Fault> {
-        call(what, &key.hex()).await.map_err(|error| match error {
-            ProviderError::Refused => Fault::not_done(error),
-            error => Fault::unknown(error),
+        call(what, &key.hex()).await.map_err(|error| {
+            if matches!(error, ProviderError::Refused) {
+                Fault::not_done(error)
+            } else {
+                Fault::unknown(error)
+            }
         })
     }
 

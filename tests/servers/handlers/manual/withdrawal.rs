@@ -73,6 +73,7 @@ struct User {
 impl FromRequestParts<Running> for User {
     type Rejection = StatusCode;
 
+    #[expect(clippy::unused_async_trait_impl, reason = "as users write it")]
     async fn from_request_parts(parts: &mut Parts, _: &Running) -> Result<Self, StatusCode> {
         let id = parts.headers.get("authorization").and_then(|id| id.to_str().ok()?.parse().ok());
         id.map(|id| Self { id }).ok_or(StatusCode::UNAUTHORIZED)
