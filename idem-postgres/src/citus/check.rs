@@ -46,7 +46,7 @@ pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, Sto
     if !missing.is_empty() {
         let by = by.column();
         return Ok(Some(format!(
-            "Citus has some of the tables, but not {missing}: run `idem migrate --distribute {by}`"
+            "Citus has a part of the store, but not {missing}: run `idem migrate --distribute {by}`"
         )));
     }
     if store.connections.citus().distribution() != Some(by) {

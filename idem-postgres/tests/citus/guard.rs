@@ -16,8 +16,8 @@ pub(crate) const WRITES: [(&str, i64); 2] =
 /// Returns the number of orders, and checks that no node has kept a prepared transaction.
 pub(crate) async fn orders(rig: &Rig) -> i64 {
     if cluster().is_some() {
-        let prepared =
-            "run_command_on_all_nodes('SELECT count(*) FROM pg_prepared_xacts') WHERE result <> '0'";
+        let prepared = "run_command_on_all_nodes('SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()')
+            WHERE result <> '0'";
         assert_eq!(rig.count(prepared).await, 0);
     }
     rig.count("orders").await

@@ -67,6 +67,10 @@ pub(super) fn described(
         Some(refusal) if operation == "connect" && refusal.code == UNDEFINED_FUNCTION => error
             .because(format!("{refusal}: idem needs this built-in function of Postgres, so it does not support this server"))
             .with_source(refusal),
+        // A process that has not called `check` learns of it here.
+        Some(refusal) if refusal.lacks_citus_function() => error
+            .because(format!("{refusal}: on Citus, run `idem migrate --distribute` with your column"))
+            .with_source(refusal),
         // No statement was sent yet, so the message quotes no value.
         Some(refusal) if is_connecting => {
             error.because(refusal.with_advice(sqlx_core::net::tls::available())).with_source(refusal)
@@ -114,6 +118,12 @@ impl Refusal {
         let reply = error.as_database_error()?;
         let code = reply.code().unwrap_or_default().into_owned();
         Some(Self { code, message: reply.message().to_owned() })
+    }
+
+    /// The message names only the function and the types of its arguments.
+    fn lacks_citus_function(&self) -> bool {
+        self.code == UNDEFINED_FUNCTION
+            && ["_clock(", "_wait("].iter().any(|name| self.message.contains(name))
     }
 
     /// The text of a refused login. Without TLS, sqlx logs in in clear text, and no server names that cause.
