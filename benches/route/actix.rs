@@ -1,10 +1,10 @@
 //! The same routes on actix-web, whose services stay on one thread.
 
-use actix_web::{App, HttpResponse, Route, rt::System, test, web};
+use actix_web::{App, HttpMessage as _, HttpResponse, Route, rt::System, test, web};
 use idem::{Engine, MemoryStore, Operation, Problem, Reply, Scope, StoredResponse, actix::Idempotency};
 use tokio::{task::spawn_blocking, time::Instant};
 
-use crate::{JSON, Way};
+use crate::{JSON, Member, Way};
 
 pub(crate) type Routing = fn(&Idempotency) -> Route;
 
@@ -37,6 +37,7 @@ pub(crate) async fn rate(way: &Way<fn(&Idempotency) -> Route>, body: web::Bytes,
             for number in 0..u64::from(requests) {
                 let request = test::TestRequest::post().insert_header(("idempotency-key", number % keys));
                 let request = request.insert_header(JSON).set_payload(body.clone()).to_request();
+                request.extensions_mut().insert(Member(7));
                 let answer = test::call_service(&app, request).await;
                 assert_eq!(answer.status(), 201);
                 assert_eq!(test::read_body(answer).await, body);

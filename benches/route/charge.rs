@@ -1,4 +1,4 @@
-//! What a typed response and `give_up_after` add to a handler that makes one call and returns its order.
+//! What a typed response, `give_up_after` and `store_extension` add to a handler that makes one call and returns its order.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use figures::take_turns;
 use idem::{Effect, Operation, Problem, Reply, StoredResponse, engine::EffectName};
 use serde::{Deserialize, Serialize};
 
-use crate::{Plan, Routing, Way, actix, on_axum, print};
+use crate::{Member, Plan, Routing, Way, actix, on_axum, print};
 
 /// Orders of about 200 bytes, 2 KB and 200 KB.
 const ITEMS: [usize; 3] = [5, 50, 5000];
 
-const ON_AXUM: [Way<Routing>; 3] = [
+const ON_AXUM: [Way<Routing>; 5] = [
     Way {
         name: "stored",
         route: |idem| post(idem.clone().never_finished().resumable(stored::<false>)),
@@ -25,12 +25,38 @@ const ON_AXUM: [Way<Routing>; 3] = [
         route: |idem| post(idem.clone().never_finished().resumable(stored::<true>)),
         keys: u64::MAX,
     },
+    Way {
+        name: "+ its request",
+        route: |idem| post(idem.clone().store_requests().resumable(stored::<false>)),
+        keys: u64::MAX,
+    },
+    Way {
+        name: "+ its member",
+        route: |idem| {
+            post(idem.clone().store_requests().store_extension::<Member>().resumable(stored::<false>))
+        },
+        keys: u64::MAX,
+    },
 ];
 
-const ON_ACTIX: [Way<actix::Routing>; 2] = [
+const ON_ACTIX: [Way<actix::Routing>; 4] = [
     Way { name: "stored", route: |idem| web::post().to(idem.resumable(on_actix::<false>)), keys: u64::MAX },
     Way { name: "gives up", route: |idem| web::post().to(idem.resumable(on_actix::<true>)), keys: u64::MAX },
+    Way {
+        name: "+ its request",
+        route: |idem| web::post().to(storing(idem).resumable(on_actix::<false>)),
+        keys: u64::MAX,
+    },
+    Way {
+        name: "+ its member",
+        route: |idem| web::post().to(storing(idem).store_extension::<Member>().resumable(on_actix::<false>)),
+        keys: u64::MAX,
+    },
 ];
+
+fn storing(idem: &idem::actix::Idempotency) -> idem::actix::Idempotency {
+    idem.clone().settings(idem::Idempotency::store_requests)
+}
 
 #[derive(Serialize, Deserialize)]
 struct Item {

@@ -22,6 +22,7 @@ use axum::{
     routing::{MethodRouter, post},
 };
 use idem::{Engine, Idempotency, MemoryStore, Operation, Problem, Reply, Scope, StoredResponse};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tower::ServiceExt as _;
 
@@ -48,6 +49,10 @@ struct Way<R> {
     route: R,
     keys: u64,
 }
+
+/// The extension of each request, as a middleware would have added it.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Member(u64);
 
 type Routing = fn(&Idempotency) -> MethodRouter;
 
@@ -115,7 +120,7 @@ async fn on_axum(
         let (app, body, key) = (app.clone(), body.clone(), count.fetch_add(1, Ordering::Relaxed) % keys);
         async move {
             let request = Request::post("/").header("idempotency-key", key).header(JSON.0, JSON.1);
-            let request = request.body(Body::from(body.clone())).expect("a request");
+            let request = request.extension(Member(7)).body(Body::from(body.clone())).expect("a request");
             let answer = app.oneshot(request).await.expect("an answer");
             assert_eq!(answer.status(), 201);
             assert_eq!(to_bytes(answer.into_body(), body.len()).await.expect("a body"), body);
