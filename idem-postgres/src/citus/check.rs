@@ -14,6 +14,8 @@ use crate::{
 /// of extensions, and the `_late` of any store. Citus would commit the worker first and them afterwards.
 ///
 /// `lossy`: the workers that may forget a commit. One that is down is no reason to refuse a start.
+///
+/// `grants`: the statements that this role needs for the functions of the table `$4` in the schema `$3`.
 const CLUSTER: &str = "
 SELECT ARRAY(
     SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -30,7 +32,12 @@ SELECT ARRAY(
     SELECT format('%s on %s:%s', setting, nodename, nodeport)
     FROM run_command_on_workers($$SELECT string_agg(s, ' ') FROM unnest('{fsync,synchronous_commit}'::text[]) s
                                   WHERE current_setting(s) = 'off'$$), string_to_table(result, ' ') setting
-    WHERE success AND NOT (setting = 'fsync' AND $2)) AS lossy";
+    WHERE success AND NOT (setting = 'fsync' AND $2)) AS lossy,
+  ARRAY(
+    SELECT format('GRANT EXECUTE ON FUNCTION %I.%I TO %I', nspname, proname, current_user)
+    FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+    WHERE nspname = $3 AND proname IN ($4 || '_clock', $4 || '_wait', $4 || '_lock')
+      AND NOT has_function_privilege(p.oid, 'EXECUTE')) AS grants";
 
 /// Returns why the store must not be used, if there is a reason. Call it if Citus has at least one of its
 /// tables.
@@ -46,7 +53,7 @@ pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, Sto
     if !missing.is_empty() {
         let by = by.column();
         return Ok(Some(format!(
-            "Citus has a part of the store, but not {missing}: run `idem migrate --distribute {by}`"
+            "Citus has a part of the store, but not {missing}: run `idem migrate --distribute {by}` on the coordinator"
         )));
     }
     if store.connections.citus().distribution() != Some(by) {
@@ -55,11 +62,21 @@ pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, Sto
     }
     let rows = store
         .call(Kind::Check)
-        .inspect(CLUSTER, |query| query.bind(&settings.unrelated_tables).bind(settings.durable_without_fsync))
+        .inspect(CLUSTER, |query| {
+            query
+                .bind(&settings.unrelated_tables)
+                .bind(settings.durable_without_fsync)
+                .bind(&settings.schema)
+                .bind(&settings.table)
+        })
         .await?;
     let cluster =
         Columns::of(rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "check"))?, "check");
     let list = |name| cluster.value::<Vec<String>>(name).map(|names| names.join(", "));
+    let grants = cluster.value::<Vec<String>>("grants")?.join("; ");
+    if !grants.is_empty() {
+        return Ok(Some(format!("this role lacks privileges: {grants}")));
+    }
     let (unknown, lossy) = (list("unknown")?, list("lossy")?);
     if !unknown.is_empty() {
         return Ok(Some(format!(
