@@ -28,6 +28,7 @@ pub struct Settings {
     pub(crate) durable_without_fsync: bool,
     pub(crate) unrelated_tables: Vec<String>,
     pub(crate) accepts_read_committed: bool,
+    pub(crate) accepts_citus_worker: bool,
     pub(crate) is_for_command: bool,
     pub(crate) keyring: Option<Keyring>,
 }
@@ -48,6 +49,7 @@ impl Settings {
             durable_without_fsync: false,
             unrelated_tables: Vec::new(),
             accepts_read_committed: false,
+            accepts_citus_worker: false,
             is_for_command: false,
             keyring: None,
         }
@@ -161,6 +163,21 @@ impl Settings {
     #[must_use]
     pub fn unrelated_table(mut self, table: &str) -> Self {
         self.unrelated_tables.push(table.to_owned());
+        self
+    }
+
+    /// Lets the store start although it connects to a worker node of Citus, and not to the coordinator. Default: off.
+    ///
+    /// **No shard may move while a process is connected to a worker node.** If a transaction on such a node reads a
+    /// shard before its move and writes it afterwards, Citus 13.2 and 15.0 send that write to the old copy, and
+    /// acknowledge it. A response is then lost while its order stays, so a retry books the order again. Your own
+    /// rows can be lost in the same way.
+    ///
+    /// So restart every process with the coordinator's address before you rebalance, drain a node, or move or split
+    /// a shard, and go back once that has ended. Turn off any automatic rebalancing of your host.
+    #[must_use]
+    pub fn accept_citus_worker(mut self) -> Self {
+        self.accepts_citus_worker = true;
         self
     }
 
