@@ -5,7 +5,7 @@ use expect_test::expect_file;
 
 use crate::{
     Settings,
-    sql::{Catalogue, Form, Statement},
+    sql::{Catalogue, Form, Statement, functions},
 };
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/sql/tests/statements.sql");
@@ -51,6 +51,8 @@ fn every_statement_is_as_it_was_reviewed() {
             }
         }
     }
+    // They are stored in the database, so a changed function needs a new name.
+    texts.extend(functions(&settings).map(|(suffix, text)| (format!("citus function {suffix}"), text)));
     texts.sort();
     let entries: Vec<_> =
         texts.iter().map(|(name, text)| format!("-- {name}\n{}\n;\n", text.trim())).collect();

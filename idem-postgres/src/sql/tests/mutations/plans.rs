@@ -18,6 +18,7 @@ pub(super) async fn planned_otherwise(mutants: &[Mutant]) -> Vec<&Mutant> {
     let store = PostgresStore::with(database.pool(1).await, Settings::new()).await.expect("a store");
     store.migrate().await.expect("a table");
     let mut connection = store.pool().acquire().await.expect("a connection");
+    ask(&mut connection, &store.citus_functions()).await;
     ask(&mut connection, "SET plan_cache_mode = force_generic_plan").await;
     let (texts, mut plans) = (texts(&Settings::new()), HashMap::new());
     let mut others = Vec::new();

@@ -18,7 +18,7 @@ BEGIN ISOLATION LEVEL SERIALIZABLE; EXECUTE it ('s', 'a', id(1), 1, '1s'); END;
 --> f              | f
 /* other */ ROLLBACK;
 
-PREPARE it (text, text, uuid, bigint, text) AS fence | citus_fence | fast_fence;
+PREPARE it (text, text, uuid, bigint, text) AS fence | citus_fence | fast_fence | citus_fast_fence;
 INSERT INTO keys (key, lease_until) VALUES ('a', in_hours(1)), ('late', in_hours(-1));
 -- It locks the record, and notices what the transaction has written before.
 BEGIN; EXECUTE it ('s', 'a', id(1), 1, '1s'); EXECUTE it ('s', 'a', id(1), 1, '1s');
