@@ -146,7 +146,10 @@ impl Entry {
         self.noted(now, |progress| progress.answer = Some(answer))
     }
 
-    /// How long ago it was first sent. The longer time counts, because the time of day may have been wrong then.
+    /// Returns how long ago the request was first sent, or zero if it was never sent.
+    ///
+    /// The age is measured by the time of day, and on Linux also by the machine's uptime, unless the machine has
+    /// restarted since. The larger age is returned, because the time of day may have been wrong at the first attempt.
     pub fn age(&self, now: SystemTime) -> Duration {
         let Some(first) = self.progress.first_sent_at else { return Duration::ZERO };
         let up = match (self.progress.first_sent_up, uptime()) {
@@ -157,7 +160,7 @@ impl Entry {
         now.duration_since(first).unwrap_or_default().max(up)
     }
 
-    /// Whether its server may have forgotten the key.
+    /// Whether the request was first sent so long ago that its server may have forgotten the key.
     pub fn is_too_old(&self, now: SystemTime) -> bool {
         self.progress.first_sent_at.is_some() && self.age(now) >= self.horizon
     }

@@ -54,12 +54,15 @@ impl WriteId {
     }
 
     /// Creates an id for a caller without an operation, such as a script, a test, or the handler for clients
-    /// that send no key. It needs 1 to 255 characters. The write's result is never refused.
+    /// that send no key. The id needs 1 to 255 characters. With such an id, `insert_with` accepts any result: it
+    /// checks neither the result's size, nor that the result is read back from JSON unchanged.
     ///
-    /// Give a write a random id. **Give a booking the id that `book_once` would use,** which is the call's id, a
-    /// space and the name, or two callers book one payment twice. Check first that the call's id is not empty.
+    /// Give an ordinary write a random id. **Give the booking of a payment the id that `book_once` would use,** or
+    /// two callers book one payment twice. That id is the provider's id of the call, then a space, and then the
+    /// `name` that you pass to `book_once`. Check first that the provider's id is not empty.
     ///
-    /// **Never use it inside `write_once` or `book_once`,** whose repeat would then write again.
+    /// **Never call this function inside the closure of `write_once` or `book_once`.** Use the id that the closure
+    /// receives, or a repeat of the closure writes again.
     pub fn without_operation(id: impl Into<String>) -> Self {
         Self { id: id.into(), max_result: None }
     }
