@@ -63,6 +63,28 @@
 //! [`inbox!`], [`search!`], [`listing!`], [`lifecycle!`] and [`lifecycle_messages!`]. [`Faulty`] loses,
 //! delays and fails the calls of any store. Use it to test code that uses a store.
 //!
+//! # What the suite does not check
+//!
+//! `docs/reference/contract.md` lists the gaps that concern most stores, such as durability. A store that gets one of
+//! these rarer subjects wrong passes too:
+//!
+//! | subject | why the suite misses it |
+//! |---|---|
+//! | a scan that wrongly fails as `Unavailable` beside writes | That looks like overload, for which the kind is right. |
+//! | a scan that reads the temporary files that a crash has left, or a failed read that is taken for a missing record | It can neither crash your store nor make its disk fail. |
+//! | a scan that stops at an empty page that is not the last | Such pages occur only among many unrelated keys. |
+//! | pages of more than 1,000 records or 100 decisions, and a batch limit of 200 or more | It stores 1,400 records, of which 200 expire, and 110 decisions. |
+//! | pages in the optional methods of `Admin`, other than `erase_scope` and `import_rows` | `lifecycle!` gives them few records. |
+//! | a record above 2.5 MiB in all, and a `max_recovery_data` that the database cannot hold | It tries each limit alone, and no recovery point far above 1 MiB. |
+//! | names that are replaced by a short hash, and narrow columns for tokens and versions | It uses too few names to collide, and its counters stay small. |
+//! | a write in two steps in a store that works in a task of its own, or in one closure of `store::blocking` | It can pause or drop only the future that the store returns. |
+//!
+//! The suite also does not read what the store logs with `tracing`, and does not test the limit of 100,000 at which
+//! `Depth` stops counting. It checks the leases and backoffs of messages only to within two minutes, and for
+//! `wait_for_messages` it checks only that the call waits. A case that prints "skipped" has left out the checks that
+//! need the missing hook or ability. A case that prints "left out poll points" has passed, but the store was too slow
+//! for it to pause or drop a call at every point.
+//!
 #![doc = include_str!("optional.md")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(

@@ -27,6 +27,15 @@
 //! The `idem` command reads the keyring from `--keyring FILE`, or from the same environment variables as
 //! `Keyring::from_env`. Leave out `strict` to work on a plaintext record. A search by content decrypts every
 //! record, so it is slow in a large table. Logs and the command show only a key's id, which has 8 hex digits.
+//!
+//! # A lost key
+//!
+//! If an encryption key is lost for good, deploy a new one. Discard the dead letters that were sealed with the lost
+//! key, and discard its queued jobs with `idem jobs discard`. Retries of its completed operations get a 5xx until the
+//! records expire.
+//!
+//! End each open operation by hand, as `docs/guides/alerts.md` describes, beginning with `idem show`. If retries keep
+//! the command waiting, add `--longest-call 0s` once the last real call to the provider has ended.
 
 mod admin;
 mod keys;

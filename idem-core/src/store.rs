@@ -45,6 +45,12 @@ pub use state::{Command, Record, RepeatUntil, State, Transition};
 ///
 /// A method has a default body only if a wrapper that forgets to forward it loses no guarantee.
 ///
+/// # A database without a clock
+///
+/// If the database has no clock, as with etcd, the store has to use the clocks of its callers, and is safe only while
+/// they agree. A caller whose clock is ahead takes over live work, and forgets keys early. A caller whose clock is
+/// behind repeats a call after the provider has forgotten its key, which charges twice.
+///
 /// # Cancel safety
 ///
 /// A dropped call may still happen, now or later, like a call whose reply was lost. It is one step all the same, so

@@ -34,7 +34,10 @@ use crate::{
 ///
 /// # Erased content
 ///
-/// An erase removes old copies too, by rewriting idem's tables and emptying the WAL. Other writes wait during
+/// Deleted rows are overwritten (`secure_delete`). Copies remain in the WAL for about a minute, or longer if
+/// Litestream is running. They can remain in unused parts of pages until you run `VACUUM` or `idem erase`.
+///
+/// An erase removes those copies, by rewriting idem's tables and emptying the WAL. Other writes wait during
 /// the rewrite, and fail after `lock_timeout`. If a long read prevents the WAL from being emptied, the erase
 /// fails and has to be repeated. Stop Litestream first, since its read never ends.
 ///

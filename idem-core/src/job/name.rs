@@ -58,6 +58,12 @@ use crate::{
 ///   a field, keep it with `#[serde(default, skip_serializing)]`.
 /// * `Service::job` panics if you register two jobs with the same name, but it cannot see the other services
 ///   that share the table of keys.
+/// * **A job's name must be unique among those services,** or the code of one job finishes the operations of the
+///   other.
+/// * **If two regions or shops share a provider account, put the region into the job's name from the start.** The
+///   provider key depends on the job's name, key and input, but not on the database. So if both regions renew
+///   subscription 7, the provider would treat the second customer's charge as a repeat. The same holds for the scopes
+///   of routes.
 pub struct JobName<I, O = (), D = ()> {
     name: &'static str,
     policy: fn() -> Policy,
