@@ -4,7 +4,7 @@
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::Connection as _;
 
-use super::layout::Layout;
+use super::{ON_WORKER, layout::Layout};
 use crate::{
     PostgresStore,
     connection::{Columns, Kind},
@@ -39,9 +39,19 @@ SELECT ARRAY(
     WHERE nspname = $3 AND proname IN ($4 || '_clock', $4 || '_wait', $4 || '_lock')
       AND NOT has_function_privilege(p.oid, 'EXECUTE')) AS grants";
 
-/// Returns why the store must not be used, if there is a reason. Call it if Citus has at least one of its
-/// tables.
-pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, StoreError> {
+const SHARD_MOVES: &str = "this server is a worker node of Citus, which can lose committed writes while a shard moves: \
+    connect to the coordinator, or follow the rules of Settings::accept_citus_worker and call it";
+
+/// Returns why the store must not be used, if there is a reason. `is_distributed` says whether Citus has
+/// at least one of its tables.
+pub(crate) async fn refusal(
+    store: &PostgresStore,
+    is_distributed: bool,
+) -> Result<Option<String>, StoreError> {
+    let is_worker = store.connections.citus().is_worker();
+    if !is_distributed {
+        return Ok(is_worker.then(|| ON_WORKER.to_owned()));
+    }
     if let Some(reason) = store.lacks_citus(Kind::Check).await? {
         return Ok(Some(reason));
     }
@@ -55,6 +65,9 @@ pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, Sto
         return Ok(Some(format!(
             "Citus has a part of the store, but not {missing}: run `idem migrate --distribute {by}` on the coordinator"
         )));
+    }
+    if is_worker && !settings.accepts_citus_worker && !settings.is_for_command {
+        return Ok(Some(SHARD_MOVES.to_owned()));
     }
     if store.connections.citus().distribution() != Some(by) {
         // The store learns of the distribution from a new connection.

@@ -114,7 +114,7 @@ async fn complete_in_a_transaction(store: &PostgresStore, key: &str) {
     let (ClaimRequest { id, fingerprints, .. }, store) = (asks("a", key), store.clone());
     let engine = Engine::new(store.clone());
     let work = async move |op| Ok::<_, BoxError>(store.begin(op).await?.complete(answer()).await?);
-    engine.run(id, fingerprints, &Policy::default(), work).await.unwrap();
+    drop(engine.run(id, fingerprints, &Policy::default(), work).await.unwrap());
 }
 
 /// Checks that each of these `times` of the record lies between the beginning and the end of the write.
