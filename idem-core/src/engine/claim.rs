@@ -15,8 +15,6 @@ use super::{
     execute::{Work, execute},
     unconfirmed_claim::{not_started, withdraw},
 };
-#[cfg(feature = "__probe")]
-use crate::run::probe;
 use crate::{
     Error, KeyStore,
     admission::{Admission, Permit},
@@ -28,6 +26,7 @@ use crate::{
         cancel_safety::shield,
         claimed::Claimed,
         options::{ListedOperation, Options, StartedBy},
+        probe,
         store_wait::Stall,
         unsynced_claim::SyncedHandlers,
         write_retry::{catch_panic, claim_until_known},
@@ -81,7 +80,6 @@ impl<E: Send + 'static> RunHandle<E> {
             if let Some(duplicates) = duplicates {
                 duplicates.run_ended();
             }
-            #[cfg(feature = "__probe")]
             probe::left(&run, if let Err(RunError::Engine(error)) = &answer { Some(error) } else { None });
             answer
         };

@@ -12,8 +12,6 @@ use super::{
     Answer, IN_PROGRESS, RunError, failure::write_note, finish::finish, relay_limits::admit_job_run,
     unconfirmed_claim::not_started,
 };
-#[cfg(feature = "__probe")]
-use crate::run::probe;
 use crate::{
     Error, Operation,
     admission::{Admission, Permit},
@@ -25,6 +23,7 @@ use crate::{
         cancel_safety::shield,
         ending::{Reported, Returned},
         options::StartedBy,
+        probe,
     },
     verdict::{
         EndNote, Facts, counts_crash_in_advance, crashed_runs_after, end_without_work, may_start,
@@ -53,13 +52,10 @@ pub(super) async fn execute<E: 'static>(
             event::record_missing(run.claim.id());
             abort(run, facts, run.at_most_once().await.map(|()| IN_PROGRESS)).await
         }
-        #[cfg(feature = "__probe")]
         Ok(true) => match probe::watch(run, run_work(run, admission, work)).await {
             Some(returned) => finish(run, returned).await,
             None => Ok(IN_PROGRESS),
         },
-        #[cfg(not(feature = "__probe"))]
-        Ok(true) => finish(run, run_work(run, admission, work).await).await,
     }
 }
 

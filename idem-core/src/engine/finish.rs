@@ -83,10 +83,7 @@ async fn write_end<E: 'static>(
         progress.journal.not_called(HANDLER);
     }
     note_misuse(run, &before, result);
-    #[cfg(feature = "__probe")]
-    if let (WorkResult::Success, Err(error)) = (result, progress.check_end()) {
-        crate::run::probe::refused(run, &error);
-    }
+    crate::run::probe::returned(run, progress, result);
     let response = returned.ending().filter(|_| matches!(result, WorkResult::Success | WorkResult::Refusal));
     let final_response = response.and_then(|ending| final_response_of(run, progress, ending));
     // If this write fails, the start records may still be committed, and the verdict assumes that they are.

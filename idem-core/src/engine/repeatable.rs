@@ -37,7 +37,6 @@ impl Prepared<'_> {
             if let Ok((operation, report)) = started.await {
                 let run = Arc::clone(&operation.run);
                 let work = AssertUnwindSafe(run.as_current(work(operation))).catch_unwind();
-                #[cfg(feature = "__probe")]
                 let work = crate::run::probe::watch_in_caller(&run.claim, work);
                 drop(report.send(work.await));
             }
