@@ -205,7 +205,7 @@ async fn respond(console: Console, person: Person, original: Uri, request: Reque
         Some("decisions") => "decisions",
         Some(_) | None => "",
     };
-    let base = console.mounted_at.unwrap_or_else(|| base.strip_suffix(inner).unwrap_or(base).to_owned());
+    let base = console.mounted_at.unwrap_or_else(|| base.trim_suffix(inner).to_owned());
     // A router that is nested with a slash at its end has no page without it.
     let has_slash = parts.extensions.get::<NestedPath>().is_some_and(|it| it.as_str().ends_with('/'));
     let frame = Frame {

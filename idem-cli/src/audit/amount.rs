@@ -50,7 +50,7 @@ pub(super) fn of_export(cell: &str, has_decimal_comma: bool) -> Result<Decimal, 
 ///
 /// It is rounded to the decimals that an export may have, since sqlite3 can print 0.01 as 0.010000000000000000208.
 pub(super) fn of_books(text: &str) -> Result<Decimal, String> {
-    let number = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let number = text.trim_prefix(['-', '+']);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
     if !is_digits(whole) || !is_digits(fraction) {
         return Err("is no plain amount with a decimal point, such as 1250.50 or -3".to_owned());

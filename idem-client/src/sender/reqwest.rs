@@ -1,6 +1,7 @@
 //! Sends requests with reqwest.
 
 use std::{
+    mem::DropGuard,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -49,18 +50,6 @@ struct Pool {
 /// A new client may read all certificates again, so callers that leave early must not cause many of them.
 const KEPT_FOR: Duration = Duration::from_secs(5);
 
-/// Retires the pool of a request that timed out. HTTP/2 would go on using the silent connection, and reqwest
-/// cannot close a single one.
-struct Unanswered<'a>(Option<&'a Pool>);
-
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        if let Some(pool) = self.0 {
-            pool.is_retired.store(true, Relaxed);
-        }
-    }
-}
-
 impl Reqwest {
     /// A sender that makes its clients with `build`. After a request has timed out or was dropped, it
     /// makes a new one, at most every 5 seconds. So create shared state, such as a cookie jar, outside `build`.
@@ -104,10 +93,12 @@ impl Sender for Reqwest {
             let fresh = self.fresh.get_or_init(|| pool.successor((self.build)().pool_max_idle_per_host(0)));
             return whole(fresh.execute(request).await.map_err(failed)?).await;
         }
-        let mut unanswered = Unanswered(Some(&pool));
+        // Retires the pool of a request that timed out. HTTP/2 would go on using the silent connection, and reqwest
+        // cannot close a single one.
+        let unanswered = DropGuard::new(&pool, |pool| pool.is_retired.store(true, Relaxed));
         let answer = pool.client.execute(request).await;
         if !answer.as_ref().is_err_and(|error| error.is_timeout() && !error.is_connect()) {
-            unanswered.0.take();
+            DropGuard::dismiss(unanswered);
         }
         whole(answer.map_err(failed)?).await
     }

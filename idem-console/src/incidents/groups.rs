@@ -94,8 +94,7 @@ impl Groups {
         self.names.insert(stuck.id.name());
         let mut work = Work { operation: Some(stuck.operation), ..Work::of(1, now - stuck.stuck_for) };
         let Some(case) = case else {
-            let route =
-                stuck.route.as_deref().map(|route| route.strip_prefix("idem:sealed ").unwrap_or(route));
+            let route = stuck.route.as_deref().map(|route| route.trim_prefix("idem:sealed "));
             self.add(state, route.map(route_words), reason, work);
             return;
         };

@@ -156,7 +156,7 @@ impl Desk {
         let open = effects.iter().find(|effect| effect.result.is_none());
         let reference = |effect: &Recorded| notes.as_ref()?.reference(&effect.name).map(ToOwned::to_owned);
         let point = stuck.point.as_deref().map(|it| PointName::parse(it).point.as_str().to_owned());
-        let route = stuck.route.as_deref().map(|it| it.strip_prefix("idem:sealed ").unwrap_or(it).to_owned());
+        let route = stuck.route.as_deref().map(|it| it.trim_prefix("idem:sealed ").to_owned());
         Listed {
             blocked: stuck.is_blocked(),
             stopped: stuck.is_stopped(),

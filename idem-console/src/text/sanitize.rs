@@ -19,7 +19,7 @@ fn uncoloured(text: &str) -> String {
     let mut plain = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let end = part.trim_start_matches(|it| matches!(it, ' '..='?'));
-        plain.push_str(end.strip_prefix(|it| matches!(it, '@'..='~')).unwrap_or(end));
+        plain.push_str(end.trim_prefix(|it| matches!(it, '@'..='~')));
     }
     plain
 }

@@ -18,7 +18,7 @@ impl<'a> Cause<'a> {
         match stored.split_once(": ") {
             Some((name, rest)) if job_of_topic(topic).is_some() && is_operation_name(name) => {
                 // The advice to run the job again is for a program.
-                let text = rest.strip_prefix(&ErrorText::Retry.to_string()).unwrap_or(rest);
+                let text = rest.trim_prefix(&ErrorText::Retry.to_string());
                 Self { stored, name: Some(name), text }
             }
             Some(_) | None => Self { stored, name: None, text: stored },

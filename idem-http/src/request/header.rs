@@ -76,7 +76,7 @@ impl KeyHeader {
     /// [`Invalid`] if the member is not a key, or if the body may have a key that cannot be read.
     pub(crate) fn read_body(&self, headers: &HeaderMap, body: &[u8]) -> Result<Option<Key>, Invalid> {
         let Some(name) = &self.member else { return Ok(None) };
-        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+        let body = body.trim_prefix("\u{feff}".as_bytes());
         let form = || form_urlencoded::parse(body).map(|(name, text)| (name.into(), Some(text.into())));
         let text = String::from_utf8_lossy(body);
         // The handler may accept values in other members that `serde_json` cannot decode, so only texts are

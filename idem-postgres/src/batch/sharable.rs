@@ -114,8 +114,8 @@ async fn ask(connections: &Connections, sql: &str, has_no_hooks: bool) -> bool {
 /// Pairs each of these parts of a text with whether a dot precedes it.
 fn names<'a>(text: &'a str, parts: impl Iterator<Item = &'a str>) -> impl Iterator<Item = (&'a str, bool)> {
     parts.map(|name| {
-        let before = text.split_at(name.as_ptr().addr() - text.as_ptr().addr()).0;
-        (name, before.trim_end_matches('"').ends_with('.'))
+        let before = text.substr_range(name).and_then(|at| text.get(..at.start));
+        (name, before.is_some_and(|it| it.trim_end_matches('"').ends_with('.')))
     })
 }
 

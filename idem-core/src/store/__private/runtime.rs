@@ -7,6 +7,7 @@
 use std::{
     cell::Cell,
     future::{pending, poll_fn},
+    mem::DropGuard,
     pin::pin,
     sync::{OnceLock, mpsc},
     thread::{self, ThreadId},
@@ -46,21 +47,13 @@ impl CreatingThread {
     pub async fn open<T>(self, work: impl Future<Output = T> + Send) -> T {
         let (runtime, mut work) = (self.needs_shared_runtime().then(shared_runtime).flatten(), pin!(work));
         poll_fn(|context| {
+            let restore = |before| IN_SHARED_RUNTIME.set(before);
             let _entered = runtime
                 .as_ref()
-                .map(|runtime| (runtime.enter(), RestoreFlag(IN_SHARED_RUNTIME.replace(true))));
+                .map(|runtime| (runtime.enter(), DropGuard::new(IN_SHARED_RUNTIME.replace(true), restore)));
             work.as_mut().poll(context)
         })
         .await
-    }
-}
-
-/// Restores the previous value of `IN_SHARED_RUNTIME` when it is dropped, also after a panic.
-struct RestoreFlag(bool);
-
-impl Drop for RestoreFlag {
-    fn drop(&mut self) {
-        IN_SHARED_RUNTIME.set(self.0);
     }
 }
 
