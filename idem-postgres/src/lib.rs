@@ -27,7 +27,7 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
-    not(all(feature = "jetstream", feature = "tokio-postgres")),
+    not(feature = "tokio-postgres"),
     allow(rustdoc::broken_intra_doc_links, reason = "some lead to features that are off")
 )]
 
@@ -53,10 +53,6 @@ mod sql;
 mod store;
 
 pub use connection::{Distribution, Hosts};
-#[doc(no_inline)]
-pub use idem_core::outbox::Message;
-#[cfg(feature = "jetstream")]
-pub use idem_nats::JetStream;
 pub use inbox::Inbox;
 pub use keys::{OperationTx, StepTx, WriteSet};
 pub use outbox::Outbox;

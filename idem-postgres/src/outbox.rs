@@ -33,7 +33,8 @@ pub(crate) const ADD: &str = "add the message";
 /// key, use [`add`](Self::add):
 ///
 /// ```no_run
-/// use idem_postgres::{Message, PostgresStore};
+/// use idem_core::outbox::Message;
+/// use idem_postgres::PostgresStore;
 ///
 /// async fn rename(
 ///     store: &PostgresStore,

@@ -30,8 +30,6 @@ mod schema;
 mod settings;
 mod store;
 
-#[doc(no_inline)]
-pub use idem_core::outbox::Message;
 pub use inbox::Inbox;
 pub use keys::{operation_tx::OperationTx, step::StepTx, write_set::WriteSet};
 pub use outbox::Outbox;

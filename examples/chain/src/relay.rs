@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use idem::{BoxError, Engine, PostgresStore, postgres::JetStream, service::Service};
+use idem::{BoxError, Engine, PostgresStore, nats::JetStream, service::Service};
 
 use super::broker::{self, NOWHERE};
 

@@ -21,7 +21,6 @@ mod driver;
 mod faults;
 mod groups;
 mod inbox;
-#[cfg(feature = "jetstream")]
 mod jetstream;
 mod outbox;
 mod overload;

@@ -2,7 +2,7 @@
 
 use async_nats::HeaderValue;
 use idem_core::{error::Invalid, outbox::Publisher as _};
-use idem_postgres::JetStream;
+use idem_nats::JetStream;
 use idem_test_support::nats;
 
 use super::rig::{Rig, id_of, message, outgoing};

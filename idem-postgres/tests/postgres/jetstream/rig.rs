@@ -10,7 +10,7 @@ use async_nats::jetstream::{
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use idem_core::outbox::{MessageId, Outgoing, Publisher as _};
-use idem_postgres::JetStream;
+use idem_nats::JetStream;
 use idem_test_support::Nats;
 use tokio::time::timeout;
 use uuid::Uuid;
