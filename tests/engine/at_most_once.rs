@@ -1,5 +1,7 @@
 //! Work that runs at most once is marked before it starts, and never starts twice.
 
+use std::assert_matches;
+
 use idem::{
     StoredResponse,
     admin::{Admin, Decision},
@@ -44,7 +46,7 @@ async fn in_doubt() -> Rig {
 async fn after_a_panic_the_operation_is_in_doubt_at_once_and_never_runs_again() {
     let rig = in_doubt().await;
     for policy in [at_most_once(), resumable()] {
-        assert!(matches!(rig.run(policy.clone(), pay).await, Ok(Answer::InDoubt { .. })));
+        assert_matches!(rig.run(policy.clone(), pay).await, Ok(Answer::InDoubt { .. }));
     }
     assert_eq!(rig.runs(), 1);
     let stuck = rig.store.stuck(10).await.expect("memory answers");
@@ -113,7 +115,7 @@ async fn a_mark_that_finds_another_owner_runs_nothing() {
     rig.clock.advance(LEASE);
     assert!(executed(&rig.run_on(&rig.other(), at_most_once(), pay).await, "paid"));
     mark.release();
-    assert!(matches!(run.await.expect("no panic"), Ok(Answer::InProgress { .. })));
+    assert_matches!(run.await.expect("no panic"), Ok(Answer::InProgress { .. }));
     assert_eq!(rig.runs(), 1);
 }
 

@@ -1,5 +1,7 @@
 //! Operations in doubt that are settled effect by effect.
 
+use std::assert_matches;
+
 use idem::{
     Effect, Operation, Policy, StoredResponse,
     admin::{Admin, Decision, Doubt},
@@ -26,9 +28,9 @@ async fn notify(rig: &Rig, breaks: bool) -> Ran {
 
 async fn in_doubt() -> Rig {
     let rig = Rig::new();
-    assert!(matches!(notify(&rig, true).await, Err(RunError::Work(_))));
+    assert_matches!(notify(&rig, true).await, Err(RunError::Work(_)));
     rig.clock.advance(LEASE);
-    assert!(matches!(notify(&rig, false).await, Ok(Answer::InDoubt { .. })));
+    assert_matches!(notify(&rig, false).await, Ok(Answer::InDoubt { .. }));
     rig
 }
 
@@ -103,7 +105,7 @@ async fn the_look_up_asks_with_the_key_that_the_provider_was_shown() {
         .await?;
         Ok(answer(201, ""))
     });
-    assert!(matches!(ran.await, Err(RunError::Work(_))));
+    assert_matches!(ran.await, Err(RunError::Work(_)));
     rig.clock.advance(LEASE);
     let seen = rig.record().await;
     assert_eq!(Doubt::of(&seen).expect("in doubt").provider_key("mail"), told.await.expect("called"));
@@ -113,7 +115,7 @@ async fn the_look_up_asks_with_the_key_that_the_provider_was_shown() {
 async fn a_handler_as_a_whole_is_completed_or_did_not_happen() {
     let rig = Rig::new();
     let ran = rig.run(at_most_once(), async |_| Err::<StoredResponse, _>("it broke".into())).await;
-    assert!(matches!(ran, Err(RunError::Work(_))));
+    assert_matches!(ran, Err(RunError::Work(_)));
     rig.clock.advance(LEASE);
     let seen = rig.record().await;
     assert_eq!(Doubt::of(&seen).map_err(|invalid| invalid.field()).err(), Some("record"), "it has no name");

@@ -1,6 +1,7 @@
 //! A process that stops releases the leases of its operations where possible.
 
 use std::{
+    assert_matches,
     future::pending,
     sync::{
         Arc,
@@ -114,7 +115,7 @@ async fn at_most_once_work_is_left_to_its_lease() {
     let rig = Rig::new();
     let run = hanging(&rig, at_most_once()).await;
     assert_eq!(rig.engine.drain(GRACE).await, 1);
-    assert!(matches!(rig.run_on(&rig.other(), at_most_once(), pay).await, Ok(Answer::InProgress { .. })));
+    assert_matches!(rig.run_on(&rig.other(), at_most_once(), pay).await, Ok(Answer::InProgress { .. }));
     run.abort();
     rig.clock.advance(LEASE * 2);
     assert_eq!(rig.runs(), 1);

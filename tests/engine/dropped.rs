@@ -1,6 +1,7 @@
 //! Runs that stop at each of their waits: the caller leaves, the work gives up or panics, or the store panics.
 
 use std::{
+    assert_matches,
     future::poll_fn,
     pin::pin,
     sync::{
@@ -86,9 +87,9 @@ async fn work_that_is_dropped_or_panics_at_any_of_its_waits_is_done_once_in_the_
                 // If an end was begun, it is done, and the error of the work comes too late.
                 match &got {
                     Ok(Answer::Executed(_)) => ended += 1,
-                    Ok(Answer::Unfinished) => assert!(matches!(then, Then::Answers), "{point}"),
-                    Err(RunError::Work(_)) => assert!(matches!(then, Then::Fails), "{point}"),
-                    Err(RunError::Panicked) => assert!(matches!(then, Then::Panics), "{point}"),
+                    Ok(Answer::Unfinished) => assert_matches!(then, Then::Answers, "{point}"),
+                    Err(RunError::Work(_)) => assert_matches!(then, Then::Fails, "{point}"),
+                    Err(RunError::Panicked) => assert_matches!(then, Then::Panics, "{point}"),
                     _ => assert_eq!(engine_error(&got), Some(ErrorKind::EffectUnknown), "{point}"),
                 }
                 waits += 1;
@@ -115,7 +116,7 @@ async fn a_caller_that_leaves_at_any_moment_of_its_run_stops_nothing() {
             drop(run);
             shop.rig.elapse(Duration::from_secs(1)).await;
             let point = format!("{effect:?}, {end:?}, left after {turns} turns");
-            assert!(matches!(shop.rig.record().await.state, State::Completed { .. }), "{point}");
+            assert_matches!(shop.rig.record().await.state, State::Completed { .. }, "{point}");
             assert_eq!(shop.charges(), 1, "{point}");
             assert!(!shop.settle(&Ok(Answer::Unfinished), &point).await, "{point}");
             assert_eq!(shop.charges(), 1, "{point}");

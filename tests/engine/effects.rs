@@ -1,6 +1,6 @@
 //! Calls to the outside world: marked before the call, recorded after it, and repeated only if their kind allows it.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{
     BoxError, Effect, Operation, StoredResponse,
@@ -53,7 +53,7 @@ async fn a_resumed_run_gets_the_recorded_result_and_does_not_call_again() {
             let _: String = op.effect("charge", effect, async |key| first.call(&key, Does::Charges)).await?;
             Err::<StoredResponse, BoxError>("the database is away".into())
         });
-        assert!(matches!(failed.await, Err(RunError::Work(_))));
+        assert_matches!(failed.await, Err(RunError::Work(_)));
         assert_eq!(rig.record().await.state, State::InProgress, "lease released, operation in progress");
         let ran = charge(&rig, &gateway, effect, Does::Charges).await;
         assert!(charged(&ran, "charge 1"), "{ran:?}");
@@ -132,7 +132,7 @@ async fn a_mark_that_comes_too_late_is_not_followed_by_a_call() {
     });
     assert_eq!(work_error(&ran.await), Some(ErrorKind::TooLate));
     assert_eq!(gateway.calls().len(), 1);
-    assert!(matches!(charge(&rig, &gateway, KEYED, Does::Charges).await, Ok(Answer::InDoubt { .. })));
+    assert_matches!(charge(&rig, &gateway, KEYED, Does::Charges).await, Ok(Answer::InDoubt { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,7 +141,7 @@ async fn an_effect_without_a_key_is_never_called_after_a_doubt() {
     let ran = charge(&rig, &gateway, ONCE, Does::Hides).await;
     assert_eq!(work_error(&ran), Some(ErrorKind::EffectUnknown), "{ran:?}");
     rig.clock.advance(LEASE);
-    assert!(matches!(charge(&rig, &gateway, ONCE, Does::Charges).await, Ok(Answer::InDoubt { .. })));
+    assert_matches!(charge(&rig, &gateway, ONCE, Does::Charges).await, Ok(Answer::InDoubt { .. }));
     assert_eq!(gateway.calls().len(), 1);
 }
 
@@ -166,8 +166,9 @@ async fn an_effect_that_was_not_done_leaves_nothing_behind() {
         let (rig, gateway) = (Rig::new(), Gateway::default());
         let ran = charge(&rig, &gateway, effect, Does::Refuses).await;
         assert_eq!(work_error(&ran), Some(ErrorKind::EffectNotDone), "{effect:?} {ran:?}");
-        assert!(
-            matches!(rig.record().await.state, State::Failed { .. }),
+        assert_matches!(
+            rig.record().await.state,
+            State::Failed { .. },
             "nothing is open, nothing is recorded"
         );
         assert!(charged(&charge(&rig, &gateway, effect, Does::Charges).await, "charge 1"));

@@ -1,6 +1,6 @@
 //! The ends of runs: the stored answer, and the caller's answer.
 
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use idem::{
     Operation,
@@ -43,9 +43,9 @@ async fn a_failed_or_panicking_resumable_run_may_be_tried_again() {
     let rig = Rig::new();
     let ran =
         rig.run::<_, _, idem::engine::Completed>(resumable(), async |_| Err("gateway down".into())).await;
-    assert!(matches!(&ran, Err(RunError::Work(error)) if error.to_string() == "gateway down"), "{ran:?}");
+    assert_matches!(&ran, Err(RunError::Work(error)) if error.to_string() == "gateway down");
     let ran = rig.run::<_, _, idem::engine::Completed>(resumable(), async |_| panic!("a bug")).await;
-    assert!(matches!(ran, Err(RunError::Panicked)), "{ran:?}");
+    assert_matches!(ran, Err(RunError::Panicked));
     assert!(executed(&rig.run(resumable(), pay).await, "paid"));
     assert_eq!((rig.runs(), rig.record().await.token), (3, 3));
 }
@@ -235,7 +235,7 @@ async fn a_header_line_that_no_message_can_carry_is_refused_before_it_is_committ
             async move |op: Operation| Ok(op.complete(answer(201, "paid").header(name, value)).await?);
         let rig = Rig::new();
         assert!(rig.run(resumable(), complete).await.is_err(), "{name:?}");
-        assert!(matches!(rig.record().await.state, State::Failed { .. }), "the next request runs");
+        assert_matches!(rig.record().await.state, State::Failed { .. }, "the next request runs");
 
         let rig = Rig::new();
         assert!(rig.run(at_most_once(), complete).await.is_err(), "{name:?}");

@@ -3,6 +3,7 @@
 mod meanwhile;
 
 use std::{
+    assert_matches,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -134,7 +135,7 @@ async fn an_abandoned_operation_is_finished_and_its_client_gets_that_answer() {
 #[tokio::test(start_paused = true)]
 async fn the_provider_sees_the_same_key_and_the_same_body_again() {
     let (rig, seen) = (Rig::new(), Seen::default());
-    assert!(matches!(ask(&rig, &seen, Does::Hides).await, Err(RunError::Work(_))), "its answer was lost");
+    assert_matches!(ask(&rig, &seen, Does::Hides).await, Err(RunError::Work(_)), "its answer was lost");
     rig.clock.advance(Worker::GRACE);
     let handled = seen.clone();
     let work = move |op, request: Bytes| charge(op, request.to_vec(), handled.clone(), Does::Charges);

@@ -1,6 +1,6 @@
 //! Leases are renewed while the work runs, and a lost lease is noticed in time.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use idem::{
     Operation,
@@ -59,7 +59,7 @@ async fn a_slow_owner_keeps_its_lease() {
     let slow = Slow::start(&rig, resumable()).await;
     for _ in 0..10 {
         rig.elapse(LEASE / 2).await;
-        assert!(matches!(rig.run_on(&rig.other(), resumable(), pay).await, Ok(Answer::InProgress { .. })));
+        assert_matches!(rig.run_on(&rig.other(), resumable(), pay).await, Ok(Answer::InProgress { .. }));
     }
     assert!(!slow.is_lost());
     // 150 s of work, with one renewal about every 10 s.
@@ -126,7 +126,7 @@ async fn a_takeover_is_noticed_by_the_next_renewal() {
     assert!(executed(&rig.run_on(&rig.other(), resumable(), pay).await, "paid"));
     rig.elapse(LEASE / 2).await;
     assert!(slow.is_lost());
-    assert!(matches!(slow.finish().await, Ok(Answer::InProgress { .. })));
+    assert_matches!(slow.finish().await, Ok(Answer::InProgress { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,7 +138,7 @@ async fn max_execution_ends_the_renewals() {
     rig.elapse(LEASE * 2).await;
     assert!(rig.store.stuck(10).await.expect("memory answers").iter().any(|stuck| stuck.id == id()));
     assert!(executed(&rig.run_on(&rig.other(), resumable(), pay).await, "paid"), "taken over");
-    assert!(matches!(slow.finish().await, Ok(Answer::InProgress { .. })));
+    assert_matches!(slow.finish().await, Ok(Answer::InProgress { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -193,14 +193,14 @@ async fn a_renewal_never_takes_a_key_back() {
     let slow = Slow::start(&rig, resumable()).await;
     rig.clock.advance(LEASE);
     let other = rig.other();
-    assert!(matches!(
+    assert_matches!(
         rig.run_on(&other, resumable(), async |_| Ok(Ending::Unfinished)).await,
         Ok(Answer::Unfinished)
-    ));
+    );
     let released = rig.record().await;
     rig.elapse(LEASE).await;
     assert_eq!(rig.record().await, released, "renewals of the old owner change nothing");
-    assert!(matches!(slow.finish().await, Ok(Answer::InProgress { .. })));
+    assert_matches!(slow.finish().await, Ok(Answer::InProgress { .. }));
     assert_eq!(rig.record().await, released);
 }
 
@@ -222,7 +222,7 @@ async fn a_renewed_lease_counts_from_when_it_was_asked_for() {
     assert!(!slow.is_lost(), "the answer came in time, and counts");
     rig.elapse(LEASE / 5).await;
     assert!(slow.is_lost(), "the store's lease has ended");
-    assert!(matches!(slow.finish().await, Ok(Answer::Executed(_))), "no takeover: the fence decides");
+    assert_matches!(slow.finish().await, Ok(Answer::Executed(_)), "no takeover: the fence decides");
 }
 
 #[tokio::test(start_paused = true)]

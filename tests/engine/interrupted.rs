@@ -1,6 +1,7 @@
 //! Effects that are dropped, or cannot be settled, at each of their steps.
 
 use std::{
+    assert_matches,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -61,10 +62,10 @@ async fn a_first_mark_that_was_dropped_does_not_open_the_window_for_ever() {
         timeout(SOON, op.effect("charge", KEYED, async |_| Ok(1))).await.expect_err("its mark is held");
         until_unknown(&mut op).await
     });
-    assert!(matches!(ran.await, Err(RunError::Work(_))));
+    assert_matches!(ran.await, Err(RunError::Work(_)));
     drop(held);
     rig.clock.advance(WINDOW);
-    assert!(matches!(again(&rig, KEYED, &calls).await, Ok(Answer::InDoubt { .. })));
+    assert_matches!(again(&rig, KEYED, &calls).await, Ok(Answer::InDoubt { .. }));
     assert_eq!(calls.load(Ordering::SeqCst), 1);
 }
 
@@ -75,7 +76,7 @@ async fn an_unsettled_mark_does_not_allow_a_repeat() {
         rig.faulty.fail(Call::Checkpoint, StoreErrorKind::Unavailable);
     }
     let ran = rig.run(resumable(), async |mut op: Operation| until_unknown(&mut op).await);
-    assert!(matches!(ran.await, Err(RunError::Work(_))));
+    assert_matches!(ran.await, Err(RunError::Work(_)));
     assert_ne!(rig.record().await.repeat_until, RepeatUntil::Always);
 }
 
@@ -93,7 +94,7 @@ async fn an_unsettled_withdrawal_of_a_mark_does_not_allow_a_repeat() {
         assert_eq!(told.await.map_err(|error| error.kind()), Err(ErrorKind::EffectNotDone));
         until_unknown(&mut op).await
     });
-    assert!(matches!(ran.await, Err(RunError::Work(_))));
+    assert_matches!(ran.await, Err(RunError::Work(_)));
     assert_ne!(rig.record().await.repeat_until, RepeatUntil::Always);
 }
 
@@ -107,7 +108,7 @@ async fn a_mark_that_was_dropped_is_not_carried_on_by_another_effect() {
             let _: u8 = op.effect("log", Effect::repeatable(), async |_| Ok(2)).await?;
             Ok(answer(503, "come again"))
         });
-        assert!(matches!(ran.await, Ok(Answer::Unfinished)), "the lease is released");
+        assert_matches!(ran.await, Ok(Answer::Unfinished), "the lease is released");
         drop(held);
         let calls_inside: Arc<AtomicUsize> = Arc::clone(&calls);
         let ran = rig.run(resumable(), async move |mut op: Operation| {
@@ -152,9 +153,10 @@ async fn dropped_in_its_withdrawal_an_effect_is_still_not_done() {
     for effect in [KEYED, ONCE] {
         let (rig, calls) = (Rig::new(), Arc::default());
         let ran = dropped_after_its_call(&rig, effect, || Err(refuses()), "fail").await;
-        assert!(matches!(ran, Err(RunError::Work(_))), "{ran:?}");
-        assert!(
-            matches!(rig.record().await.state, State::Failed { .. }),
+        assert_matches!(ran, Err(RunError::Work(_)));
+        assert_matches!(
+            rig.record().await.state,
+            State::Failed { .. },
             "withdrawn before the end, and released"
         );
         assert!(executed(&again(&rig, effect, &calls).await, "1"));
@@ -228,7 +230,7 @@ async fn a_result_of_another_type_is_not_passed() {
         let _: String = op.effect("charge", KEYED, async |_| Ok("ch_1".to_owned())).await?;
         Ok(answer(503, "come again"))
     });
-    assert!(matches!(ran.await, Ok(Answer::Unfinished)));
+    assert_matches!(ran.await, Ok(Answer::Unfinished));
     let ran = rig.run(resumable(), async |mut op: Operation| {
         let wrong: std::result::Result<u64, _> = op.effect("charge", KEYED, async |_| Ok(1)).await;
         assert_eq!(wrong.map_err(|error| error.kind()), Err(ErrorKind::Corrupt));
@@ -289,9 +291,9 @@ async fn a_lease_is_not_released_during_a_call_in_another_task() {
         start.await.expect("the call starts");
         Err::<StoredResponse, BoxError>("timed out".into())
     });
-    assert!(matches!(ran.await, Err(RunError::Work(_))));
+    assert_matches!(ran.await, Err(RunError::Work(_)));
     let busy = again(&rig, KEYED, &calls).await;
-    assert!(matches!(busy, Ok(Answer::InProgress { .. })), "left to its lease: {busy:?}");
+    assert_matches!(busy, Ok(Answer::InProgress { .. }), "left to its lease: {busy:?}");
     finish.send(()).expect("it still waits");
     assert_eq!(calls.load(Ordering::SeqCst), 0);
 }
@@ -325,6 +327,6 @@ async fn no_effect_begins_while_the_run_is_at_its_end() {
     assert_eq!(told.await.expect("it tries"), Err(ErrorKind::ClaimLost));
     end.release();
     drop(first);
-    assert!(matches!(run.await.expect("no panic"), Err(RunError::Work(_))));
-    assert!(matches!(rig.record().await.state, State::Failed { .. }), "withdrawn, and released");
+    assert_matches!(run.await.expect("no panic"), Err(RunError::Work(_)));
+    assert_matches!(rig.record().await.state, State::Failed { .. }, "withdrawn, and released");
 }

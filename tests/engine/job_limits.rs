@@ -1,6 +1,7 @@
 //! Jobs that are cancelled, cannot be read or are too old.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering::SeqCst},
@@ -70,11 +71,11 @@ async fn a_cancel_lasts_as_long_as_the_keys_of_a_job() {
     let cancelled = world.engine.cancel(&job.id(1).expect("valid"), &Policy::default()).await;
     assert_eq!(cancelled.expect("an answer"), KeyStatus::Cancelled);
     world.clock.advance(29 * DAY);
-    assert!(matches!(job.run(1, 500).await, Err(JobError::Cancelled)));
+    assert_matches!(job.run(1, 500).await, Err(JobError::Cancelled));
     let job = job.policy(Policy::default().retention(90 * DAY));
     assert_eq!(job.cancel(2).await.expect("an answer"), KeyStatus::Cancelled);
     world.clock.advance(89 * DAY);
-    assert!(matches!(job.run(2, 500).await, Err(JobError::Cancelled)));
+    assert_matches!(job.run(2, 500).await, Err(JobError::Cancelled));
     assert_eq!(world.paid.load(SeqCst), 0);
 }
 

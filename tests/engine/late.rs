@@ -1,6 +1,6 @@
 //! Claims and marks whose answers come late.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{
     Policy,
@@ -134,7 +134,7 @@ async fn work_does_not_start_on_a_mark_that_was_answered_after_the_lease() {
     tokio::time::advance(LEASE * 2).await;
     let late = slow.await.expect("no panic");
     assert_eq!(rig.runs(), 1, "it was started twice: {late:?}");
-    assert!(matches!(late, Ok(Answer::InProgress { .. })), "{late:?}");
+    assert_matches!(late, Ok(Answer::InProgress { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,6 +177,6 @@ async fn a_doubt_that_cannot_be_noted_lets_no_later_retry_run() {
     let first = resent().await;
     assert!(first.is_err(), "{first:?}");
     rig.clock.advance(LEASE);
-    assert!(matches!(resent().await, Ok(Answer::InProgress { .. })), "it is in doubt now");
-    assert!(matches!(resent().await, Ok(Answer::InDoubt { .. })));
+    assert_matches!(resent().await, Ok(Answer::InProgress { .. }), "it is in doubt now");
+    assert_matches!(resent().await, Ok(Answer::InDoubt { .. }));
 }

@@ -1,5 +1,7 @@
 //! The meaning of an answer for its operation, row by row.
 
+use std::assert_matches;
+
 use idem::{
     BoxError, Effect, Fingerprint, Operation, StoredResponse,
     conformance::Call,
@@ -129,8 +131,8 @@ async fn an_open_effect_ends_nothing() {
 async fn a_later_run_that_does_nothing_frees_no_key() {
     let rig = Rig::new();
     let failed = rig.run::<_, _, StoredResponse>(resumable(), async |_| Err("an error".into())).await;
-    assert!(matches!(failed, Err(RunError::Work(_))));
-    assert!(matches!(rig.run(resumable(), async |_| Ok(Ending::NotDone)).await, Ok(Answer::Unfinished)));
+    assert_matches!(failed, Err(RunError::Work(_)));
+    assert_matches!(rig.run(resumable(), async |_| Ok(Ending::NotDone)).await, Ok(Answer::Unfinished));
     assert_eq!(after(&rig).await, After::GoesOn);
 }
 
@@ -141,7 +143,7 @@ async fn at_most_once_work_that_did_not_start_frees_its_key_in_any_run() {
     let rig = Rig::new();
     rig.faulty.fail(Call::Checkpoint, idem::error::StoreErrorKind::Corrupt);
     assert!(rig.run(at_most_once(), pay).await.is_err());
-    assert!(matches!(rig.run(resumable(), async |_| Ok(Ending::NotStarted)).await, Ok(Answer::Unfinished)));
+    assert_matches!(rig.run(resumable(), async |_| Ok(Ending::NotStarted)).await, Ok(Answer::Unfinished));
     assert_eq!(after(&rig).await, After::Free);
 }
 
@@ -150,7 +152,7 @@ async fn at_most_once_work_that_did_not_start_frees_its_key_in_any_run() {
 async fn work_that_did_not_start_frees_no_key_of_a_recorded_effect() {
     let (rig, after_first) = after_an_effect(ONCE, true, Does::Answers(503)).await;
     assert_eq!(after_first, After::GoesOn);
-    assert!(matches!(rig.run(resumable(), async |_| Ok(Ending::NotStarted)).await, Ok(Answer::Unfinished)));
+    assert_matches!(rig.run(resumable(), async |_| Ok(Ending::NotStarted)).await, Ok(Answer::Unfinished));
     assert_eq!(after(&rig).await, After::GoesOn);
 }
 
@@ -167,7 +169,7 @@ async fn a_doubt_shows_at_once() {
         let before = rig.clock.now();
         let _told = rig.run(at_most_once(), async move |_| work()).await;
         let again = rig.run(at_most_once(), pay).await;
-        assert!(matches!(again, Ok(Answer::InDoubt { since }) if since <= before + LEASE / 10), "{again:?}");
+        assert_matches!(again, Ok(Answer::InDoubt { since }) if since <= before + LEASE / 10);
     }
 }
 
@@ -177,7 +179,7 @@ async fn at_most_once_work_that_did_nothing_takes_its_mark_back_first() {
     let rig = Rig::new();
     rig.faulty.lose_reply(Call::Release);
     let ran = rig.run(at_most_once(), async |_| Ok(Ending::NotDone)).await;
-    assert!(matches!(ran, Ok(Answer::Unfinished)), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::Unfinished));
     assert_eq!((rig.faulty.seen(Call::Checkpoint), rig.faulty.seen(Call::Release)), (2, 2));
     assert!(executed(&rig.run(at_most_once(), pay).await, "paid"));
 

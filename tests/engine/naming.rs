@@ -1,6 +1,6 @@
 //! Names and results of effects: the limits, and the changes that a new version of the code may not make.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{Effect, Operation, conformance::Call, engine::Answer, error::ErrorKind, store::RepeatUntil};
 
@@ -17,7 +17,7 @@ async fn a_renamed_or_removed_effect_is_caught_and_nothing_is_repeated() {
         let _: String = op.effect("charge", KEYED, async |key| first.call(&key, Does::Charges)).await?;
         Ok(answer(503, "come again"))
     });
-    assert!(matches!(ran.await, Ok(Answer::Unfinished)));
+    assert_matches!(ran.await, Ok(Answer::Unfinished));
     let second = gateway.clone();
     let ran = rig.run(resumable(), async move |mut op: Operation| {
         let _: String = op.effect("payment", KEYED, async |key| second.call(&key, Does::Charges)).await?;

@@ -1,6 +1,7 @@
 //! After a rollback, old code meets values that newer code has stored. It never acts on a part of one.
 
 use std::{
+    assert_matches,
     collections::{BTreeMap, BTreeSet, HashSet},
     time::Duration,
 };
@@ -45,7 +46,7 @@ async fn reads_result<T: Old>(json: &str) -> bool {
         op.effect("charge", KEYED, async |_| Ok(result)).await?;
         Ok(answer(503, "come again"))
     });
-    assert!(matches!(newer.await, Ok(Answer::Unfinished)));
+    assert_matches!(newer.await, Ok(Answer::Unfinished));
     let older = resume::<T>(&rig).await;
     if matches!(older, Ok(Answer::Unfinished)) {
         return true;
@@ -57,7 +58,7 @@ async fn reads_result<T: Old>(json: &str) -> bool {
         "{:?} for {json}",
         notes.failure()
     );
-    assert!(matches!(resume::<Box<RawValue>>(&rig).await, Ok(Answer::Unfinished)), "newer code goes on");
+    assert_matches!(resume::<Box<RawValue>>(&rig).await, Ok(Answer::Unfinished), "newer code goes on");
     false
 }
 
@@ -85,7 +86,7 @@ async fn runs_input<T: Old>(json: &str) -> bool {
         op.effect("reserve", KEYED, async |_| Ok(())).await?;
         Err::<(), BoxError>("the bank is away".into())
     });
-    assert!(matches!(newer.run("k", raw(json)).await, Err(JobError::Retry(_))));
+    assert_matches!(newer.run("k", raw(json)).await, Err(JobError::Retry(_)));
     let older = Job::new(&engine, "refund", async |mut op: Operation, _: T| {
         Ok(op.effect("reserve", KEYED, async |_| Ok(())).await?)
     });

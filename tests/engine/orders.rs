@@ -1,6 +1,6 @@
 //! An operator stops the worker for an operation, and lets it try again.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{
     admin::{self, Decided, Notes},
@@ -51,7 +51,7 @@ fn a_doubt_stays_and_its_reconciliation_does_not_undo_the_stop() {
     assert!(service.client("k", DAY).is_none());
     assert_eq!(order(&service, true), Ok(()));
     let service = service.with(Provider::Charges);
-    assert!(matches!(service.client("k", DAY), Some(Answer::InDoubt { .. })));
+    assert_matches!(service.client("k", DAY), Some(Answer::InDoubt { .. }));
     service.passes(1);
     service.left("k");
     assert!(service.with(Provider::Refuses).client("k", DAY).is_none());

@@ -1,6 +1,7 @@
 //! Requests that find all places for runs taken.
 
 use std::{
+    assert_matches,
     future::pending,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -115,16 +116,16 @@ async fn a_replay_a_mismatch_and_a_doubt_need_no_place() {
     let mut rig = Rig::new();
     assert!(executed(&ended(request(&rig, "done")).await, "paid"));
     let doubtful = async |_: Operation| Ok(Ending::Unfinished);
-    assert!(matches!(rig.run(at_most_once(), doubtful).await, Ok(Answer::Unfinished)));
+    assert_matches!(rig.run(at_most_once(), doubtful).await, Ok(Answer::Unfinished));
     rig.engine = rig.engine.max_running(1);
     let _go = hold(&rig).await;
     let before = Instant::now();
     assert!(replayed(&ended(request(&rig, "done")).await, "paid"));
     let other = Fingerprint::of("test").body(b"another order").finish();
     let mismatch = rig.engine.prepare(key("done"), other, &resumable().policy).wait(WAIT).run(pay).await;
-    assert!(matches!(mismatch, Ok(Answer::Mismatch)), "{mismatch:?}");
+    assert_matches!(mismatch, Ok(Answer::Mismatch));
     let doubt = rig.run(at_most_once().wait(WAIT), pay).await;
-    assert!(matches!(doubt, Ok(Answer::InDoubt { .. })), "{doubt:?}");
+    assert_matches!(doubt, Ok(Answer::InDoubt { .. }));
     assert_eq!(before.elapsed(), Duration::ZERO);
 }
 
@@ -162,7 +163,7 @@ async fn one_deadline_covers_the_wait_for_a_place_and_for_the_owner() {
     rig.elapse(WAIT / 2).await;
     go.notify_one();
     let waited = ended(waits).await;
-    assert!(matches!(waited, Ok(Answer::InProgress { .. })), "{waited:?}");
+    assert_matches!(waited, Ok(Answer::InProgress { .. }));
     assert!((WAIT..WAIT + SECOND).contains(&before.elapsed()), "{:?}", before.elapsed());
     owner.abort();
 }

@@ -1,6 +1,6 @@
 //! A live process does not give up an operation whose effect has begun.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{
     Operation, Policy,
@@ -35,7 +35,7 @@ async fn an_answer_is_stored_after_a_longer_wait_than_the_lease() {
     let refund = || rig.run(at_most_once(), async |_| Ok(answer(201, "refunded")));
     assert_eq!(engine_error(&while_time_passes(&rig, refund()).await), Some(ErrorKind::Unknown));
     rig.elapse(LEASE * 2).await;
-    assert!(matches!(refund().await, Ok(Answer::InProgress { .. })), "it keeps its lease");
+    assert_matches!(refund().await, Ok(Answer::InProgress { .. }), "it keeps its lease");
     rig.elapse(LEASE * 2).await;
     assert!(replayed(&refund().await, "refunded"));
     assert_eq!(rig.runs(), 1);

@@ -1,6 +1,7 @@
 //! The work gets the value that its call returned, or an error, and never another value.
 
 use std::{
+    assert_matches,
     collections::{HashMap, HashSet},
     fmt::Debug,
 };
@@ -34,7 +35,7 @@ async fn survives(value: impl Value) {
     let rig = Rig::new();
     for _ in 0..2 {
         let ran = returns(&rig, KEYED, value.clone()).await;
-        assert!(matches!(ran, Ok(Answer::Unfinished)), "{ran:?}");
+        assert_matches!(ran, Ok(Answer::Unfinished));
     }
 }
 
@@ -42,7 +43,7 @@ async fn is_in_doubt(value: impl Value) {
     for effect in [Effect::repeatable(), KEYED, ONCE] {
         let rig = Rig::new();
         assert_eq!(work_error(&returns(&rig, effect, value.clone()).await), Some(ErrorKind::Invalid));
-        assert!(matches!(returns(&rig, effect, value.clone()).await, Ok(Answer::InDoubt { .. })));
+        assert_matches!(returns(&rig, effect, value.clone()).await, Ok(Answer::InDoubt { .. }));
         let record = rig.record().await;
         let notes = Notes::of(&record);
         assert!(notes.was_done("charge") && notes.failure().is_some_and(|it| it.contains("succeeded")));
@@ -86,7 +87,7 @@ async fn the_doubt_about_a_lost_value_outlasts_a_failed_write() {
     rig.faulty.pass(Call::Checkpoint);
     rig.faulty.fail(Call::Checkpoint, StoreErrorKind::Invalid);
     assert_eq!(work_error(&returns(&rig, KEYED, Some(())).await), Some(ErrorKind::Invalid));
-    assert!(matches!(returns(&rig, KEYED, Some(())).await, Ok(Answer::InDoubt { .. })));
+    assert_matches!(returns(&rig, KEYED, Some(())).await, Ok(Answer::InDoubt { .. }));
 }
 
 async fn settle(rig: &Rig, finding: impl Value) {
@@ -109,7 +110,7 @@ async fn a_finding_that_does_not_decode_reopens_the_doubt() {
             work_error(&charge(&rig, &gateway, effect, Does::Charges).await),
             Some(ErrorKind::Corrupt)
         );
-        assert!(matches!(charge(&rig, &gateway, effect, Does::Charges).await, Ok(Answer::InDoubt { .. })));
+        assert_matches!(charge(&rig, &gateway, effect, Does::Charges).await, Ok(Answer::InDoubt { .. }));
         assert!(Notes::of(&rig.record().await).expected("charge").is_some_and(|it| it.ends_with("String")));
         settle(&rig, "ch_7".to_owned()).await;
         assert!(charged(&charge(&rig, &gateway, effect, Does::Charges).await, "ch_7"));

@@ -1,6 +1,6 @@
 //! Two accounts use one key at once, and nothing in the process gives one of them the other's result.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use idem::{
@@ -88,7 +88,7 @@ async fn calls_that_share_a_commit_of_sqlite_keep_their_accounts() {
 
     let replays = join_all(ACCOUNTS.map(|account| ask(&store, account))).await;
     for (replay, account) in replays.iter().zip(ACCOUNTS) {
-        assert!(matches!(replay, ClaimOutcome::Completed(it) if it.body() == account), "{replay:?}");
+        assert_matches!(replay, ClaimOutcome::Completed(it) if it.body() == account);
     }
 }
 

@@ -1,6 +1,6 @@
 //! One metric per decision.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{
     BoxError, KeyId, KeyStore as _, Operation, StoredResponse,
@@ -71,7 +71,7 @@ fn a_result_with_a_new_field_is_not_counted_as_corrupt() {
                 op.effect("charge", KEYED, async |_| Ok(stored)).await?;
                 Ok(answer(503, "come again"))
             };
-            assert!(matches!(rig.run(resumable(), newer).await, Ok(Answer::Unfinished)));
+            assert_matches!(rig.run(resumable(), newer).await, Ok(Answer::Unfinished));
             let older = async |mut op: Operation| {
                 let _: Old = op.effect("charge", KEYED, async |_| panic!("it is called again")).await?;
                 Ok(answer(201, "booked"))
@@ -86,24 +86,24 @@ fn a_result_with_a_new_field_is_not_counted_as_corrupt() {
 fn claims_are_counted_by_outcome() {
     let metrics = counted(async |rig| {
         let released = rig.run(resumable(), async |_| Ok(idem::engine::Ending::Unfinished)).await;
-        assert!(matches!(released, Ok(Answer::Unfinished)));
+        assert_matches!(released, Ok(Answer::Unfinished));
         rig.faulty.lose_reply(Call::Claim);
         let taken = rig.clone();
         let ran = rig.run(resumable(), async move |op: Operation| {
-            assert!(matches!(taken.run(resumable(), pay).await, Ok(Answer::InProgress { .. })));
+            assert_matches!(taken.run(resumable(), pay).await, Ok(Answer::InProgress { .. }));
             taken.clock.advance(LEASE);
-            assert!(matches!(taken.run(resumable(), pay).await, Ok(Answer::Executed(_))));
+            assert_matches!(taken.run(resumable(), pay).await, Ok(Answer::Executed(_)));
             pay(op).await
         });
-        assert!(matches!(ran.await, Ok(Answer::InProgress { .. })));
-        assert!(matches!(rig.run(resumable(), pay).await, Ok(Answer::Replayed(_))));
+        assert_matches!(ran.await, Ok(Answer::InProgress { .. }));
+        assert_matches!(rig.run(resumable(), pay).await, Ok(Answer::Replayed(_)));
         let other = idem::Fingerprint::of("test").body(b"[]").finish();
         let mismatch = rig.engine.run(id(), other, &resumable().policy, pay).await;
-        assert!(matches!(mismatch, Ok(Answer::Mismatch)));
+        assert_matches!(mismatch, Ok(Answer::Mismatch));
         rig.faulty.fail(Call::Claim, StoreErrorKind::Unavailable);
         assert!(rig.run(resumable(), pay).await.is_err());
         rig.clock.advance(idem::Policy::RETENTION * 2);
-        assert!(matches!(rig.run(resumable(), pay).await, Ok(Answer::Executed(_))));
+        assert_matches!(rig.run(resumable(), pay).await, Ok(Answer::Executed(_)));
     });
     for outcome in
         ["new", "reissued", "in_progress", "taken_over", "replayed", "mismatch", "unavailable", "expired"]
@@ -125,7 +125,7 @@ fn stuck_records_are_gauged_with_their_age() {
         let left = rig.run::<_, _, StoredResponse>(at_most_once(), async |_| panic!("left")).await;
         assert!(left.is_err());
         rig.clock.advance(Duration::from_secs(7));
-        assert!(matches!(rig.run(at_most_once(), pay).await, Ok(Answer::InDoubt { .. })));
+        assert_matches!(rig.run(at_most_once(), pay).await, Ok(Answer::InDoubt { .. }));
         Worker::new(&rig.store).pass().await.expect("memory answers");
     });
     for (name, expected) in [
@@ -148,7 +148,7 @@ fn a_run_is_measured_against_its_lease() {
             elapsed.elapse(LEASE).await;
             pay(op).await
         });
-        assert!(matches!(ran.await, Ok(Answer::Executed(_))));
+        assert_matches!(ran.await, Ok(Answer::Executed(_)));
         rig.clock.advance(idem::Policy::RETENTION * 2);
         assert_eq!(Worker::new(&rig.store).pass().await.expect("memory answers").swept, 1);
     });
@@ -167,7 +167,7 @@ fn abandoned_operations_are_counted_by_their_outcome() {
             let id = KeyId::new(id().scope().clone(), format!("order-{number}").parse().expect("valid"));
             let mut request = ClaimRequest::new(id, same(), LEASE, Duration::from_hours(1)).expect("valid");
             request.request = asked;
-            assert!(matches!(rig.store.claim(&request).await, Ok(ClaimOutcome::Claimed(_))));
+            assert_matches!(rig.store.claim(&request).await, Ok(ClaimOutcome::Claimed(_)));
         }
         rig.clock.advance(LEASE + Worker::GRACE);
         let (engine, policy) = (rig.other(), resumable().policy);

@@ -6,6 +6,7 @@
 mod steps;
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -115,10 +116,7 @@ async fn a_commit_that_was_not_answered_is_settled_by_claiming_again() {
     let rig = Rig::new();
     let ran = tx(&rig, Fate::Vanished).await;
     assert_eq!(work_error(&ran), Some(ErrorKind::RolledBack));
-    assert!(
-        matches!(rig.record().await.state, State::Failed { .. }),
-        "rolled back, so it may be tried again"
-    );
+    assert_matches!(rig.record().await.state, State::Failed { .. }, "rolled back, so it may be tried again");
     assert!(executed(&tx(&rig, Fate::Committed).await, "paid"));
     assert_eq!(rig.faulty.seen(Call::Complete), 0, "an unknown commit is never settled by an end beside it");
 }
@@ -178,7 +176,7 @@ async fn an_owner_that_was_overtaken_before_its_commit_answers_in_progress() {
 
     let rig = Rig::new();
     let ran = tx(&rig, Fate::Overtaken).await;
-    assert!(matches!(ran, Ok(Answer::InProgress { .. })), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::InProgress { .. }));
     assert_eq!(
         (rig.faulty.seen(Call::Release), rig.faulty.seen(Call::Renew)),
         (0, 0),
@@ -201,7 +199,7 @@ async fn a_settlement_that_claims_a_free_key_releases_it() {
         };
         Ok(tx.complete(answer(201, "paid"), commit).await?)
     });
-    assert!(matches!(ran.await, Ok(Answer::InProgress { .. })));
+    assert_matches!(ran.await, Ok(Answer::InProgress { .. }));
     let record = rig.record().await;
     assert_eq!((record.state, record.token), (State::InProgress, 1), "a new operation without an owner");
     assert!(executed(&tx(&rig, Fate::Committed).await, "paid"), "and its key is free");
@@ -224,9 +222,9 @@ async fn an_end_that_was_rolled_back_does_not_count() {
                 Some(ErrorKind::RolledBack),
                 "a success that was never committed"
             ),
-            _ => assert!(matches!(ran, Ok(Answer::Unfinished)), "{ran:?}"),
+            _ => assert_matches!(ran, Ok(Answer::Unfinished)),
         }
-        assert!(matches!(rig.record().await.state, State::Failed { .. }));
+        assert_matches!(rig.record().await.state, State::Failed { .. });
     }
 }
 
@@ -244,7 +242,7 @@ async fn a_transaction_that_was_given_up_leaves_the_answer_to_the_work() {
             Ok(answer(409, "out of stock"))
         });
         assert!(executed(&ran.await, "out of stock"));
-        assert!(matches!(rig.record().await.state, State::Completed { .. }));
+        assert_matches!(rig.record().await.state, State::Completed { .. });
     }
 }
 
@@ -257,7 +255,7 @@ async fn no_success_ends_an_operation_whose_transaction_was_forgotten() {
         Ok(answer(201, "charged"))
     });
     assert_eq!(engine_error(&ran.await), Some(ErrorKind::RolledBack));
-    assert!(matches!(rig.record().await.state, State::Failed { .. }));
+    assert_matches!(rig.record().await.state, State::Failed { .. });
 }
 
 #[tokio::test(start_paused = true)]
@@ -308,9 +306,9 @@ async fn a_commit_goes_on_when_its_work_is_dropped_and_its_answer_is_the_answer(
         match fate {
             Fate::Committed | Fate::Hidden => assert!(executed(&ran, "paid"), "{ran:?}"),
             Fate::Vanished | Fate::Undone => {
-                assert!(matches!(ran, Ok(Answer::Unfinished)), "{fate:?} {ran:?}");
+                assert_matches!(ran, Ok(Answer::Unfinished), "{fate:?} {ran:?}");
             }
-            Fate::Overtaken => assert!(matches!(ran, Ok(Answer::InProgress { .. })), "{ran:?}"),
+            Fate::Overtaken => assert_matches!(ran, Ok(Answer::InProgress { .. })),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Calls with an unknown outcome. The engine settles them by sending them again, never by reading the record.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{
     KeyStore, Operation,
@@ -89,7 +89,7 @@ async fn an_end_that_cannot_be_settled_is_unknown_and_never_the_success() {
     assert_eq!(engine_error(&ran), Some(ErrorKind::Unknown), "{ran:?}");
     assert_eq!(rig.record().await.state, State::InProgress, "the lease frees it");
     let retry = rig.run_on(&rig.other(), resumable(), pay).await;
-    assert!(matches!(retry, Ok(Answer::InProgress { .. })), "{retry:?}");
+    assert_matches!(retry, Ok(Answer::InProgress { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,7 +150,7 @@ async fn a_claim_that_lands_late_finds_its_run_ended() {
     let _ = delayed.land().await;
     assert_eq!(rig.record().await, before, "a completed record takes no late claim");
     let request = idem::store::ClaimRequest::new(id(), same(), LEASE, LEASE).expect("valid");
-    assert!(matches!(rig.store.claim(&request).await, Ok(idem::store::ClaimOutcome::Completed(_))));
+    assert_matches!(rig.store.claim(&request).await, Ok(idem::store::ClaimOutcome::Completed(_)));
 }
 
 #[tokio::test(start_paused = true)]

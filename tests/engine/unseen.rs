@@ -1,6 +1,7 @@
 //! Resent requests after a failover that lost the last writes.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -198,7 +199,7 @@ async fn a_doubt_that_cannot_be_written_comes_again() {
 #[tokio::test(start_paused = true)]
 async fn a_decision_does_not_cover_the_attempt_after_it() {
     let story = Story::of(Work::Whole);
-    assert!(matches!(story.retry().await, Ok(Answer::InProgress { .. })));
+    assert_matches!(story.retry().await, Ok(Answer::InProgress { .. }));
     story.decide(Decision::NotDone).await;
     story.run_and_lose(0, Does::Charges).await;
     assert_eq!((story.finish().await, story.calls()), (1, 1));

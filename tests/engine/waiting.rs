@@ -1,6 +1,6 @@
 //! Duplicates that wait for the answer to a request in progress.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use idem::{
@@ -112,7 +112,7 @@ async fn one_duplicate_takes_over_if_the_owner_ends_without_an_answer() {
     let waiters = duplicates(&rig, 5);
     rig.elapse(Duration::from_secs(1)).await;
     go.notify_one();
-    assert!(matches!(run.await.expect("no panic"), Ok(Answer::Unfinished)));
+    assert_matches!(run.await.expect("no panic"), Ok(Answer::Unfinished));
     let ran = answers(waiters).await;
     assert_eq!(ran.iter().filter(|ran| executed(ran, "paid")).count(), 1, "{ran:?}");
     let got = ran.iter().filter(|ran| engine_error(ran) == Some(ErrorKind::Unknown)).count();
@@ -126,7 +126,7 @@ async fn the_wait_is_bounded_and_the_retry_comes_soon_while_the_owner_lives() {
     let before = Instant::now();
     let waited = rig.run(resumable().wait(WAIT), pay).await;
     let soon = Duration::from_secs(1);
-    assert!(matches!(waited, Ok(Answer::InProgress { retry_after }) if retry_after == soon), "{waited:?}");
+    assert_matches!(waited, Ok(Answer::InProgress { retry_after }) if retry_after == soon);
     assert!((WAIT..WAIT + soon).contains(&before.elapsed()), "{:?}", before.elapsed());
     go.notify_one();
     assert!(executed(&run.await.expect("no panic"), "paid"));
@@ -141,7 +141,7 @@ async fn the_retry_comes_after_the_lease_where_the_owner_does_not_renew_it() {
     let rig = Rig { engine: rig.other(), ..rig };
     rig.clock.advance(LEASE * 2 / 3);
     let got = rig.run(resumable(), pay).await;
-    assert!(matches!(got, Ok(Answer::InProgress { retry_after }) if retry_after == LEASE / 3), "{got:?}");
+    assert_matches!(got, Ok(Answer::InProgress { retry_after }) if retry_after == LEASE / 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,7 +151,7 @@ async fn another_request_with_the_key_does_not_wait() {
     let other = Fingerprint::of("test").body(b"another order").finish();
     let before = Instant::now();
     let got = rig.engine.prepare(id(), other, &resumable().policy).wait(WAIT).run(pay).await;
-    assert!(matches!(got, Ok(Answer::Mismatch)), "{got:?}");
+    assert_matches!(got, Ok(Answer::Mismatch));
     assert_eq!(before.elapsed(), Duration::ZERO);
     go.notify_one();
     assert!(executed(&run.await.expect("no panic"), "paid"));
@@ -166,7 +166,7 @@ async fn a_duplicate_that_waits_holds_no_place() {
     rig.elapse(WAIT / 4).await;
     let other_key = KeyId::new(Scope::new("tenant 7").expect("valid"), "key-2".parse().expect("valid"));
     let ran = rig.engine.run(other_key, same(), &resumable().policy, pay).await;
-    assert!(matches!(ran, Ok(Answer::Executed(_))), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::Executed(_)));
     go.notify_one();
     assert!(executed(&run.await.expect("no panic"), "paid"));
     assert!(answers(waiters).await.iter().all(|ran| replayed(ran, "paid")));
@@ -191,7 +191,7 @@ async fn no_more_wait_than_there_are_places() {
     }
     let before = Instant::now();
     let got = rig.engine.prepare(other, same(), &policy).wait(WAIT).run(pay).await;
-    assert!(matches!(got, Ok(Answer::InProgress { .. })), "{got:?}");
+    assert_matches!(got, Ok(Answer::InProgress { .. }));
     assert_eq!(before.elapsed(), Duration::ZERO);
     for task in waiters.into_iter().chain([run]) {
         task.abort();

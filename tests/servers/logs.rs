@@ -3,7 +3,7 @@
 //! There is one test, in a process of its own, because log calls of other threads decide which lines a process keeps.
 
 use std::{
-    io,
+    assert_matches, io,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -111,21 +111,21 @@ async fn decide_everything() -> Result<(), BoxError> {
         assert!(engine.run(id("key-secret-1")?, same(), &policy, pay).await.is_ok());
     }
     let other = Fingerprint::of("test").body(b"other-secret").finish();
-    assert!(matches!(
+    assert_matches!(
         engine.run(id("key-secret-1")?, other, &policy, pay).await,
         Ok(idem::engine::Answer::Mismatch)
-    ));
+    );
 
     let (winner, late) = (Engine::new(store.clone()), clock.clone());
     let (same_again, key) = (same(), id("key-secret-2")?);
     let work = async move |op: Operation| {
         late.advance(lease);
         let won = winner.run(key, same_again, &Policy::default().lease(lease), pay).await;
-        assert!(matches!(won, Ok(idem::engine::Answer::Executed(_))));
+        assert_matches!(won, Ok(idem::engine::Answer::Executed(_)));
         pay(op).await
     };
     let loser = engine.run(id("key-secret-2")?, same(), &policy, work).await;
-    assert!(matches!(loser, Ok(idem::engine::Answer::InProgress { .. })));
+    assert_matches!(loser, Ok(idem::engine::Answer::InProgress { .. }));
 
     let unbooked = async |mut op: Operation| -> Result<StoredResponse, BoxError> {
         op.effect("charge", Effect::repeatable(), async |_| Ok("result-secret".to_owned())).await?;
@@ -151,10 +151,10 @@ async fn decide_everything() -> Result<(), BoxError> {
     };
     assert!(engine.run(id("key-secret-3")?, same(), &policy, crash).await.is_err());
     clock.advance(lease);
-    assert!(matches!(
+    assert_matches!(
         engine.run(id("key-secret-3")?, same(), &policy, pay).await,
         Ok(idem::engine::Answer::InDoubt { .. })
-    ));
+    );
 
     let broken = async |mut op: Operation| -> Result<StoredResponse, BoxError> {
         let _: u64 = op.effect("drafted", Effect::repeatable(), async |_| Ok(1)).await?;
@@ -259,7 +259,7 @@ async fn ask_for_everything() -> Result<(), BoxError> {
     printed.push(format!("{:?}", offline.send(offline.record("name-secret", draft.clone()).await?).await));
     tokio::time::advance(Duration::from_hours(25)).await;
     offline
-        .resume(|_, sent| assert!(matches!(sent, Ok(idem::client::Sent::Unknown(it)) if it.needs_look_up())))
+        .resume(|_, sent| assert_matches!(sent, Ok(idem::client::Sent::Unknown(it)) if it.needs_look_up()))
         .await?;
     client.forget(client.record("name-secret", draft).await?, "no such payment").await?;
     assert!(!printed.concat().contains("secret"), "{printed:?}");

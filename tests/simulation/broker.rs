@@ -1,6 +1,6 @@
 //! The broker to which the relay publishes.
 
-use std::{fmt, future::pending, sync::Arc};
+use std::{assert_matches, fmt, future::pending, sync::Arc};
 
 use async_trait::async_trait;
 use idem::{
@@ -47,7 +47,7 @@ impl Publisher for Broker {
             pending::<()>().await;
         }
         self.0.strike(key, fault, moment).await;
-        assert!(matches!(fault, Fault::Lose(_)));
+        assert_matches!(fault, Fault::Lose(_));
         let mut facts = self.0.outside.facts();
         facts.meet(key, F::BrokerErrors);
         facts.note(format!("{key}: the connection to the broker breaks {moment}"));

@@ -1,11 +1,13 @@
 //! Decisions that are refused, and decisions that meet a fault of the database.
 
+use std::assert_matches;
+
 use super::*;
 
 #[tokio::test]
 async fn decisions_that_could_charge_twice_are_refused() {
     let world = World::new().await;
-    assert!(matches!(world.retry("order-0").await, Answer::Executed(_)));
+    assert_matches!(world.retry("order-0").await, Answer::Executed(_));
     world.kill("order-1", true).await;
     world.elapse(1).await;
     let (name, seen) = (world.doubt().await, world.seen().await);
@@ -60,7 +62,7 @@ async fn a_result_is_compared_with_those_of_the_same_route() {
     let settle = ["settle", &seen, "--happened", "charge=ch_1", "--why", "found at the gateway", "--yes"];
     let decided = world.idem(&settle).await;
     assert!(decided.code == 0 && decided.text.contains("no earlier result"), "{decided:?}");
-    assert!(matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201));
+    assert_matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201);
 }
 
 #[tokio::test]
@@ -73,9 +75,7 @@ async fn a_decision_whose_reply_was_lost_is_written_once() {
     let decided = idem(&proxy.url(&world.database), &answer).await;
     assert_eq!((decided.code, lost.count()), (0, 1), "{decided:?}");
     assert_eq!(world.idem(&["log"]).await.text.lines().count(), 2, "a head and one decision");
-    assert!(
-        matches!(world.retry("order-1").await, Answer::Replayed(answer) if &**answer.body() == br#"{"paid":true}"#)
-    );
+    assert_matches!(world.retry("order-1").await, Answer::Replayed(answer) if &**answer.body() == br#"{"paid":true}"#);
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn a_request_may_go_on_behind_a_decision_whose_reply_was_lost() {
     let url = proxy.url(&world.database);
     let retry = async {
         repeated.struck().await;
-        assert!(matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201));
+        assert_matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201);
         repeated.release().await;
     };
     let (decided, ()) = tokio::join!(idem(&url, &settle), retry);

@@ -1,5 +1,7 @@
 //! Findings about a call in doubt, and what the retry then gets.
 
+use std::assert_matches;
+
 use super::*;
 
 #[tokio::test]
@@ -43,7 +45,7 @@ async fn a_charge_that_happened_is_found_and_the_retry_gets_it() {
     let decided = world.idem(&[&settle[..], &["--yes"]].concat()).await;
     assert!(decided.code == 0 && decided.text.contains(r#"charge happened, with "ch_1""#), "{decided:?}");
 
-    assert!(matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201));
+    assert_matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201);
     assert_eq!(world.charges(), ["ch_1"]);
     for text in ["ch_1", "\"ch_1\"", "POST /charges 201 key=order-1"] {
         assert_eq!(world.idem(&["find", text]).await.text.matches("completed").count(), 1, "{text}");
@@ -64,7 +66,7 @@ async fn a_charge_that_did_not_happen_is_made_by_the_retry() {
         .idem(&["settle", &seen, "--not-done", "charge", "--why", "the gateway has none", "--yes"])
         .await;
     assert_eq!(decided.code, 0, "{decided:?}");
-    assert!(matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201));
+    assert_matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201);
     assert_eq!(world.charges(), ["ch_1"]);
 }
 
@@ -78,7 +80,7 @@ async fn an_operator_can_give_a_charge_that_did_not_happen_a_new_provider_key() 
     assert_eq!(settle(&["--happened", "charge=ch_1", "--new-key", "--yes"]).await.code, 2);
     let decided = settle(&["--not-done", "charge", "--new-key", "--yes"]).await;
     assert!(decided.code == 0 && decided.text.contains("NEW provider key"), "{decided:?}");
-    assert!(matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201));
+    assert_matches!(world.retry("order-1").await, Answer::Executed(answer) if answer.status() == 201);
     let journal = sqlx::query_scalar("SELECT convert_from(recovery_data, 'UTF8') FROM idempotency_key");
     let journal: String = journal.fetch_one(&world.pool).await.unwrap();
     assert!(journal.contains(r#""key":1"#), "{journal}");

@@ -1,5 +1,7 @@
 //! Keys, results and bodies as terminals, editors and chats hand them over.
 
+use std::assert_matches;
+
 use super::*;
 
 fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -72,7 +74,7 @@ async fn a_key_with_punctuation_is_not_taken_for_its_neighbour() {
         "\"order-7\"",
     ];
     for key in keys {
-        assert!(matches!(world.retry(key).await, Answer::Executed(_)));
+        assert_matches!(world.retry(key).await, Answer::Executed(_));
     }
     for (text, key) in keys.map(|key| (key, key)).into_iter().chain([("INFO key=b3JkZXI= done", "b3JkZXI=")])
     {

@@ -1,6 +1,9 @@
 //! An operator stops, retries, ends and settles a job with the lines that the command prints.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    assert_matches,
+    sync::{Arc, Mutex},
+};
 
 use idem::{Fault, Job, JobError, worker::Worker};
 
@@ -69,7 +72,7 @@ async fn the_command_speaks_of_a_job_and_the_ledger_agrees() {
     assert!(stopped.contains("begun or done: reserve.") && stopped.contains("update its row"), "{stopped}");
     world.elapse(10).await;
     follow(&world, &stopped, " answer ").await;
-    assert!(matches!(job.run("fraud", 1).await, Err(JobError::Expired)));
+    assert_matches!(job.run("fraud", 1).await, Err(JobError::Expired));
 
     follow(&world, &show("owed").await, " retry ").await;
     assert_eq!(pass().await, [2]);

@@ -1,6 +1,6 @@
 //! The command on a SQLite file that a service has open.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{
     BoxError, Engine, Fingerprint, KeyId, Operation, Policy, Scope,
@@ -42,7 +42,7 @@ async fn a_doubt_in_a_file_is_found_and_answered() {
     let said =
         idem(&url, &["answer", seen, "201", "--body=7", "--by=me", "--why=in the ledger", "--yes"]).await;
     assert_eq!(said.code, 0, "{said:?}");
-    assert!(matches!(send().await, Ok(Answer::Replayed(it)) if it.body() == "7"));
+    assert_matches!(send().await, Ok(Answer::Replayed(it)) if it.body() == "7");
     assert!(idem(&url, &["log"]).await.text.contains("in the ledger"));
 }
 

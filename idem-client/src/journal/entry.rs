@@ -188,6 +188,8 @@ impl fmt::Debug for Entry {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use http::Request;
 
     use super::*;
@@ -264,7 +266,7 @@ mod tests {
         let later = now + Duration::from_hours(5);
         assert_eq!(first.begin(later, WITHIN), LockOutcome::TooOld);
         first.progress.first_sent_up = Some((Uuid::nil(), up - true_age));
-        assert!(matches!(first.begin(later, WITHIN), LockOutcome::Locked(_)), "that was another start");
+        assert_matches!(first.begin(later, WITHIN), LockOutcome::Locked(_), "that was another start");
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 mod table;
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -201,7 +203,7 @@ fn the_host_decides_the_meaning_of_409_422_and_429() {
 fn each_bound_ends_it_and_says_which() {
     let retry = Retry::default().failures(3);
     let step = |so_far: History| next(Seen::Failed(Failed::Broken), &so_far, &Host::idem(), &retry, 0.0);
-    assert!(matches!(step(History { failures: 2, ..so_far() }), Step::Wait(_)));
+    assert_matches!(step(History { failures: 2, ..so_far() }), Step::Wait(_));
     for (so_far, doubt) in [
         (History { failures: 3, ..so_far() }, Doubt::Attempts),
         (History { spent: Duration::from_mins(3), ..so_far() }, Doubt::Time),

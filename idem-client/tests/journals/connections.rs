@@ -2,7 +2,7 @@
 //!
 //! `tests/verification/run pgbouncer` runs the test with the busy neighbour behind a real pooler.
 
-use std::{cell::Cell, time::Duration};
+use std::{assert_matches, cell::Cell, time::Duration};
 
 use futures_util::future::join_all;
 use idem_client::{
@@ -137,7 +137,7 @@ async fn what_the_application_leaves_on_its_connections_changes_no_call() {
                 assert!(done.is_ok() || left.contains("1 / 0") || left.contains("timeout"), "{done:?}");
             }
             let made = call.make(&journal, &pool).await;
-            assert!(matches!(made, Ok(true)), "{call:?} after {left}: {made:?}");
+            assert_matches!(made, Ok(true), "{call:?} after {left}: {made:?}");
             assert_eq!(witness.take().await, call.after(), "{call:?} after {left}");
         }
     }

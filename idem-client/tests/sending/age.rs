@@ -1,6 +1,6 @@
 //! A key is sent for as long as its server remembers it, over restarts as well.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_client::{Doubt, ErrorKind, Host, Retry, Sent, StoredResponse, retry::Failed};
 use tokio::time::advance;
@@ -134,7 +134,7 @@ async fn only_answered_entries_are_swept() {
     let rig = sent_and_forgotten().await;
     let other = crate::draft();
     let intent = rig.client.record("charge order 43", other).await.expect("recorded");
-    assert!(matches!(rig.client.send(intent).await, Ok(Sent::Answered(_))));
+    assert_matches!(rig.client.send(intent).await, Ok(Sent::Answered(_)));
     advance(100 * HOUR).await;
     assert_eq!(rig.client.sweep(200 * HOUR).await.expect("swept"), 0);
     assert_eq!(rig.client.sweep(99 * HOUR).await.expect("swept"), 1);

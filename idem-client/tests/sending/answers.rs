@@ -1,6 +1,6 @@
 //! The client's reaction to each answer.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use http::{Request, StatusCode, Uri};
 use idem_client::{Budget, Doubt, ErrorKind, Host, Retry, Sent, retry::Failed};
@@ -110,7 +110,7 @@ async fn a_success_without_a_mark_ends_the_call_and_names_the_rules() {
         assert_eq!((doubt, rig.wire.calls().len()), (Doubt::Unmarked, 1 + usize::from(lost)));
         assert!(doubt.to_string().contains("`Host`"), "{doubt}");
         assert!(rig.unknown().await.needs_look_up(), "nothing more is sent");
-        rig.client.resume(|_, sent| assert!(matches!(sent, Ok(Sent::Unknown(_))))).await.expect("listed");
+        rig.client.resume(|_, sent| assert_matches!(sent, Ok(Sent::Unknown(_)))).await.expect("listed");
         assert_eq!(rig.wire.calls().len(), 1 + usize::from(lost));
     }
 }
@@ -165,7 +165,7 @@ async fn a_key_that_the_caller_has_already_is_used() {
         || Request::post("https://shop.example/charges").header("idempotency-key", "\"order-42\"").body("");
     for _ in 0..2 {
         let intent = rig.client.record("a", charge().expect("a request")).await.expect("recorded");
-        assert!(matches!(rig.client.send(intent).await, Ok(Sent::Answered(_))));
+        assert_matches!(rig.client.send(intent).await, Ok(Sent::Answered(_)));
     }
     assert_eq!(rig.wire.keys().into_iter().collect::<Vec<_>>(), ["\"order-42\""]);
 
@@ -275,13 +275,13 @@ async fn each_server_gets_the_key_as_it_reads_it() {
     let rig = Rig::new().await.with(|client| client.host_at("SHOP.example", bare));
     let intent = rig.charge().await;
     let key = intent.key().as_str().to_owned();
-    assert!(matches!(rig.client.send(intent).await, Ok(Sent::Answered(_))));
+    assert_matches!(rig.client.send(intent).await, Ok(Sent::Answered(_)));
     assert_eq!(rig.wire.calls()[0].request.headers()["x-key"], key);
 
     let rig = Rig::new().await;
     let intent = rig.charge().await;
     let key = format!("\"{}\"", intent.key().as_str());
-    assert!(matches!(rig.client.send(intent).await, Ok(Sent::Answered(_))));
+    assert_matches!(rig.client.send(intent).await, Ok(Sent::Answered(_)));
     assert_eq!(rig.wire.calls()[0].request.headers()["idempotency-key"], key);
 }
 
@@ -307,7 +307,7 @@ async fn each_operation_has_a_key_of_its_own() {
     let rig = Rig::new().await;
     for name in ["charge order 1", "charge order 2"] {
         let intent = rig.client.record(name, draft()).await.expect("recorded");
-        assert!(matches!(rig.client.clone().send(intent).await, Ok(Sent::Answered(_))));
+        assert_matches!(rig.client.clone().send(intent).await, Ok(Sent::Answered(_)));
     }
     assert_eq!(rig.wire.keys().len(), 2);
 }

@@ -1,6 +1,7 @@
 //! Other servers, other headers, large bodies, silent connections, and what is printed.
 
 use std::{
+    assert_matches,
     future::pending,
     net::SocketAddr,
     sync::{Arc, OnceLock},
@@ -27,7 +28,7 @@ async fn a_dead_server_uses_up_only_its_own_budget() {
     assert_eq!(rig.unknown().await.doubt(), Some(Doubt::Budget));
     let other = Request::post("https://healthy.example/").body("").expect("a request");
     let sent = rig.client.send(rig.client.record("other", other).await.expect("recorded")).await;
-    assert!(matches!(sent, Ok(idem_client::Sent::Answered(_))), "{sent:?}");
+    assert_matches!(sent, Ok(idem_client::Sent::Answered(_)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,7 @@
 //! Only one caller sends an intent at a time, and an answered intent is not sent again.
 
+use std::assert_matches;
+
 use futures_util::future::join_all;
 use idem_client::{Draft, ErrorKind, Sent, retry::Failed};
 use tokio::time::{Instant, sleep, timeout};
@@ -100,7 +102,7 @@ async fn unanswered_intents_are_found_and_continue_after_a_restart() {
     let intent = unfinished.pop().expect("one");
     assert_eq!((intent.name(), intent.key(), intent.attempts()), ("charge order 42", &key, 10));
     assert!(unfinished.is_empty());
-    assert!(matches!(rig.client.send(intent).await, Ok(Sent::Answered(_))));
+    assert_matches!(rig.client.send(intent).await, Ok(Sent::Answered(_)));
     assert_eq!((rig.wire.calls().len(), rig.wire.keys().len()), (11, 1));
 }
 
@@ -132,7 +134,7 @@ async fn a_process_that_died_during_an_attempt_holds_up_the_next_until_its_lock_
     let client = crate::open(&rig.folder, &rig.wire).await;
     let begun = Instant::now();
     let intent = client.record("charge order 42", draft()).await.expect("recorded");
-    assert!(matches!(client.send(intent).await, Ok(Sent::Answered(_))));
+    assert_matches!(client.send(intent).await, Ok(Sent::Answered(_)));
     assert!(begun.elapsed() < 40 * SECOND, "{:?}", begun.elapsed());
     assert_eq!((rig.wire.calls().len(), rig.wire.keys().len()), (2, 1));
 }

@@ -1,5 +1,7 @@
 //! Histories in which a charge could be taken for a refusal.
 
+use std::assert_matches;
+
 use futures_util::poll;
 use idem_client::{
     Doubt, Host, Journal as _, Sent, SqliteJournal, StoredResponse, journal::LockOutcome, retry::Failed,
@@ -80,5 +82,5 @@ async fn the_late_refusal_of_a_stalled_process_says_nothing_about_its_successor(
     let entry = journal.find("charge order 42").await.expect("read").expect("recorded");
     let LockOutcome::Locked(second) = entry.begin(entry.progress.busy_until, SECOND) else { panic!("busy") };
     assert!(journal.replace(&second, true).await.expect("written"));
-    assert!(matches!(stalled.await, Sent::Answered(answer) if answer.status() == 201));
+    assert_matches!(stalled.await, Sent::Answered(answer) if answer.status() == 201);
 }

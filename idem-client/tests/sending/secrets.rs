@@ -1,6 +1,6 @@
 //! Secrets are not stored, and hidden parts are restored before a request is sent.
 
-use std::fs;
+use std::{assert_matches, fs};
 
 use async_trait::async_trait;
 use http::Request;
@@ -43,7 +43,7 @@ async fn a_codec_keeps_secrets_out_of_the_journal() {
     });
     rig.wire.will([Fails(Failed::Broken)]);
     let intent = rig.client.record("a", card("4242424242424242")).await.expect("recorded");
-    assert!(matches!(rig.client.send(intent).await, Ok(Sent::Answered(_))));
+    assert_matches!(rig.client.send(intent).await, Ok(Sent::Answered(_)));
     for call in rig.wire.calls() {
         assert_eq!(call.request.body(), "4242424242424242");
         assert_eq!(call.request.headers()["authorization"], "Bearer of-the-hour");

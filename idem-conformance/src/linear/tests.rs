@@ -3,6 +3,7 @@
 mod gate;
 
 use std::{
+    assert_matches,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -251,8 +252,8 @@ fn a_search_that_takes_too_long_says_so() {
     let before = key.clone();
     let ops = [op((0, 1), complete(&owner, "done"), OK), find((2, 3), before.look())];
     let verdict = |steps| search(before.0.as_ref(), &cut(&ops, u64::MAX), window(), steps);
-    assert!(matches!(verdict(1), Verdict::GaveUp));
-    assert!(matches!(verdict(100), Verdict::NotLinearizable(_)));
+    assert_matches!(verdict(1), Verdict::GaveUp);
+    assert_matches!(verdict(100), Verdict::NotLinearizable(_));
     let many: Vec<_> = (0..65).map(|number| find((2 * number, 2 * number + 1), before.look())).collect();
-    assert!(matches!(search(None, &cut(&many, u64::MAX), window(), 100), Verdict::GaveUp));
+    assert_matches!(search(None, &cut(&many, u64::MAX), window(), 100), Verdict::GaveUp);
 }

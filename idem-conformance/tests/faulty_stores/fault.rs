@@ -1,6 +1,6 @@
 //! Planned faults happen as planned.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use idem_conformance::{Call, Faulty};
 use idem_core::{
@@ -102,7 +102,7 @@ async fn a_delayed_claim_lands_with_its_own_attempt_and_outcome() {
     let late = faulty.delay(Call::Claim);
     assert!(faulty.claim(&request).await.is_err());
     let landed = late.land().await.expect("the store answers");
-    assert!(matches!(landed, Some(ClaimOutcome::Claimed(claim)) if claim.origin() == Origin::New));
+    assert_matches!(landed, Some(ClaimOutcome::Claimed(claim)) if claim.origin() == Origin::New);
     assert_eq!(
         store.find(&request.id).await.expect("finds").map(|record| record.attempt),
         Some(request.attempt)

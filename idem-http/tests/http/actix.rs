@@ -1,6 +1,6 @@
 //! What only actix-web has: handlers that are not `Send`, and its own errors and extensions.
 
-use std::{future::pending, io, rc::Rc, time::Duration};
+use std::{assert_matches, future::pending, io, rc::Rc, time::Duration};
 
 use actix_web::{App, HttpResponse, Route, dev::ServiceResponse, error, rt, test as app, web};
 use axum::{body::Body, http::Request, response::Response};
@@ -46,7 +46,7 @@ async fn an_extractor_cannot_refuse_after_an_effect() {
     assert!(String::from_utf8_lossy(journal.data()).contains("POST /v1/{id}"));
     let stricter = |op: Operation, _: web::Json<u8>| failing(op);
     let answer = send_locally(web::to(bench.actix().resumable(stricter))).await;
-    assert!(matches!(answer.response().extensions().get(), Some(Rejection::Misconfigured(_))));
+    assert_matches!(answer.response().extensions().get(), Some(Rejection::Misconfigured(_)));
     assert!(bench.blocked().await.unwrap().contains("an extractor"));
 }
 

@@ -1,6 +1,6 @@
 //! Tests of the answers that the library itself gives.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use axum::{Router, body::Body, http::Uri};
 use bytes::Bytes;
@@ -163,7 +163,7 @@ async fn an_outcome_in_doubt_is_a_409_with_a_longer_wait() {
         (got.status, got.problem().as_str(), got.header("retry-after")),
         (409, "in-doubt", Some("120"))
     );
-    assert!(matches!(got.rejection, Some(Rejection::InDoubt { .. })));
+    assert_matches!(got.rejection, Some(Rejection::InDoubt { .. }));
     assert_eq!(bench.runs(), 1, "the handler never runs again");
 }
 

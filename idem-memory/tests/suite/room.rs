@@ -1,6 +1,6 @@
 //! A full store, without a worker that sweeps it.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::{
     Fingerprint, KeyId, KeyStore as _, Scope, StoredResponse,
@@ -43,7 +43,7 @@ async fn only_expired_records_make_room() {
             complete(&store, &take(&store, request(key)).await, 1).await;
         }
         is_full(&store, request(1), "max_records=100").await;
-        assert!(matches!(store.claim(&request(round)).await, Ok(ClaimOutcome::Completed(_))));
+        assert_matches!(store.claim(&request(round)).await, Ok(ClaimOutcome::Completed(_)));
         clock.advance(DAY * 30);
     }
     complete(&store, &running, 1).await;
@@ -60,7 +60,7 @@ async fn answers_fill_the_store_and_a_running_operation_still_ends() {
         }
         is_full(&store, request(1), "max_bytes=1000000").await;
         complete(&store, &running, 100_000).await;
-        assert!(matches!(store.claim(&request(round + 50)).await, Ok(ClaimOutcome::Completed(_))));
+        assert_matches!(store.claim(&request(round + 50)).await, Ok(ClaimOutcome::Completed(_)));
         clock.advance(DAY * 2);
     }
     assert_eq!(store.sweep(100).await.unwrap(), 11);

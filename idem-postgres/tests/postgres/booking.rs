@@ -1,6 +1,7 @@
 //! What is charged gets booked: an operation with an effect waits, and new ones are refused before theirs.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicI64, Ordering::SeqCst},
@@ -87,7 +88,7 @@ impl Busy {
         let mut orders: FuturesUnordered<_> =
             (0..30).map(|it| self.order(&scope(it), "locked", &together)).collect();
         let first = orders.next().await.unwrap().unwrap();
-        assert!(matches!(first, Ok(Answer::InProgress { .. })), "{first:?}");
+        assert_matches!(first, Ok(Answer::InProgress { .. }));
         lock
     }
 
@@ -211,7 +212,7 @@ mod other_pool {
         >();
         let consumer = tokio::spawn(async move { store.transaction_with(never).await.map(drop) });
         let waiting = order(&shop, "slow", &url, &pool).await.unwrap();
-        assert!(matches!(waiting, Ok(Answer::InProgress { .. })), "{waiting:?}");
+        assert_matches!(waiting, Ok(Answer::InProgress { .. }));
         assert!(is_refused(&order(&shop, "slow", &url, &pool).await.unwrap()));
         assert!(executed(&shop.order("other", "other", &Arc::new(Barrier::new(1))).await.unwrap()));
         assert!(consumer.await.unwrap().is_err());

@@ -1,6 +1,6 @@
 //! Dropped calls: they may still happen, and they do not delay other calls.
 
-use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
+use std::{assert_matches, future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use futures_util::future::join_all;
 use idem_core::{BoxError, Engine, Operation, Policy, admin::Admin, engine::Answer};
@@ -40,7 +40,7 @@ async fn dropped_calls_give_their_connections_up_while_their_statements_wait() {
             }
         }
         let third = timeout(Duration::from_secs(10), store.find(&scene.id)).await;
-        assert!(matches!(third, Ok(Ok(Some(_)))), "{act:?}: {third:?}");
+        assert_matches!(third, Ok(Ok(Some(_))), "{act:?}: {third:?}");
 
         holder.rollback().await.expect("the row is unlocked");
         // The dropped calls finish now, and their sessions end.

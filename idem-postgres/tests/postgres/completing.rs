@@ -1,6 +1,7 @@
 //! A worker on another connection finishes operations that their clients abandoned.
 
 use std::{
+    assert_matches,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -55,7 +56,7 @@ fn worker(store: &PostgresStore, calls: Calls) -> Worker {
 async fn one_of_two_workers_and_a_late_client_finishes_with_the_same_key_and_body() {
     for _ in 0..5 {
         let (rig, calls) = (Rig::new().await, Calls::default());
-        assert!(matches!(ask(rig.store.clone(), Arc::clone(&calls)).await, Err(RunError::Work(_))));
+        assert_matches!(ask(rig.store.clone(), Arc::clone(&calls)).await, Err(RunError::Work(_)));
         let record = rig.record(&id("k")).await.expect("there is a record");
         assert_eq!(record.request.map(|asked| asked.data().to_vec()), Some(order()));
         rig.elapse(Worker::GRACE).await;

@@ -1,6 +1,6 @@
 //! Connections that broke while they were idle do not make calls fail.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::{
     Engine, KeyStore as _, Operation, Policy, engine::Answer, error::StoreErrorKind, store::ClaimOutcome,
@@ -21,7 +21,7 @@ async fn a_connection_without_its_prepared_statements_still_works() {
     sqlx::query("DEALLOCATE ALL").execute(store.pool()).await.expect("allowed");
     for _ in 0..2 {
         let again = store.claim(&asks(&id("k"))).await;
-        assert!(matches!(again, Ok(ClaimOutcome::InProgress { .. })), "{again:?}");
+        assert_matches!(again, Ok(ClaimOutcome::InProgress { .. }));
     }
 }
 
@@ -47,7 +47,7 @@ async fn a_pool_of_dead_connections_costs_no_request() {
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let work = async |op: Operation| op.complete(answer()).await;
     let ran = Engine::new(store).run(id("k"), print(1), &Policy::default(), work).await;
-    assert!(matches!(ran, Ok(Answer::Executed(_))), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::Executed(_)));
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Commits without an answer, and servers that are killed.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -89,8 +90,9 @@ async fn claim_until_gone(
             Ok(ClaimOutcome::Claimed(claim)) => acknowledged.push(claim),
             Ok(other) => panic!("{other:?}"),
             Err(error) => {
-                assert!(
-                    matches!(error.kind(), StoreErrorKind::Unknown | StoreErrorKind::Unavailable),
+                assert_matches!(
+                    error.kind(),
+                    StoreErrorKind::Unknown | StoreErrorKind::Unavailable,
                     "{error}"
                 );
                 return (acknowledged, request);
@@ -127,7 +129,7 @@ async fn every_acknowledged_claim_outlives_a_killed_server() {
             kept += 1;
         }
         let claim = claimed(store.claim(&open).await);
-        assert!(matches!(claim.origin(), Origin::New | Origin::Reissued), "{claim:?}");
+        assert_matches!(claim.origin(), Origin::New | Origin::Reissued, "{claim:?}");
         store.complete(&claim, &answer(), RETENTION).await.unwrap();
     }
     println!("{kept} acknowledged claims, none lost");

@@ -2,7 +2,7 @@
 
 mod harness;
 
-use std::{error::Error, iter::successors};
+use std::{assert_matches, error::Error, iter::successors};
 
 use idem_conformance::{Harness as _, async_trait};
 use idem_core::{
@@ -233,7 +233,7 @@ async fn a_long_journal_and_a_binary_answer_come_back() {
         last =
             Some(Engine::new(shop.store.clone()).run(key.clone(), print(1), &Policy::default(), work).await);
     }
-    assert!(matches!(&last, Some(Ok(Answer::Replayed(answer))) if *answer == stored), "{last:?}");
+    assert_matches!(&last, Some(Ok(Answer::Replayed(answer))) if *answer == stored);
     assert_eq!(column(&shop.database, "TABLE orders").await.len(), 40);
     assert_ne!(column(&shop.database, "TABLE idempotency_key_part").await, [""; 0]);
 }

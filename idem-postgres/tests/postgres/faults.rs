@@ -1,6 +1,7 @@
 //! The errors and the records of calls when the network or the server fails during their statement.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -138,10 +139,7 @@ async fn a_silent_network_costs_one_call_timeout_and_no_connection_for_good() {
         wire.proxy.black_hole(true);
         let failed = timeout(Duration::from_secs(10), scene.fails(&store)).await.expect("the call ends");
         // On a busy machine the store first tests its connection, and then sends nothing.
-        assert!(
-            matches!(failed, StoreErrorKind::Unknown | StoreErrorKind::Unavailable),
-            "{act:?}: {failed:?}"
-        );
+        assert_matches!(failed, StoreErrorKind::Unknown | StoreErrorKind::Unavailable, "{act:?}: {failed:?}");
         wire.proxy.black_hole(false);
         finds(&store, &scene.id).await;
     }
@@ -271,6 +269,6 @@ async fn an_engine_runs_each_key_once_while_replies_are_lost() {
     for (key, runs) in runs.iter().enumerate() {
         assert_eq!(runs.load(Ordering::SeqCst), 1, "key-{key}");
         let record = wire.rig.record(&id(&format!("key-{key}"))).await;
-        assert!(matches!(record.map(|it| it.state), Some(State::Completed { .. })), "key-{key}");
+        assert_matches!(record.map(|it| it.state), Some(State::Completed { .. }), "key-{key}");
     }
 }

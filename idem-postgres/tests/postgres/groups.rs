@@ -1,5 +1,7 @@
 //! Calls that go to the server in one statement. Every call that can go in a group does so here.
 
+use std::assert_matches;
+
 use futures_util::future::join_all;
 use idem_conformance::{linear, lockstep};
 use idem_core::{
@@ -78,7 +80,7 @@ async fn accounts_with_one_key_get_their_own_results_from_a_group() {
     let looks = join_all(ids.iter().map(async |id| store.look(&asks(id)).await.unwrap().unwrap())).await;
     for outcomes in [replays, looks] {
         for (outcome, response) in outcomes.iter().zip(&responses) {
-            assert!(matches!(outcome, ClaimOutcome::Completed(sent) if sent == response), "{outcome:?}");
+            assert_matches!(outcome, ClaimOutcome::Completed(sent) if sent == response);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Long journals, which are stored in parts.
 
-use std::{ops::Range, time::Duration};
+use std::{assert_matches, ops::Range, time::Duration};
 
 use idem_core::{
     BoxError, Effect, Engine, Fault, KeyStore as _, Operation, Policy,
@@ -114,7 +114,7 @@ async fn an_owner_writes_again_what_a_failover_has_lost() {
             sqlx::query(failover).execute(store.pool()).await?;
             pay(&mut op, &store, lost_at..60, 500).await.map(|()| Ending::Unfinished)
         });
-        assert!(matches!(ran.await.unwrap(), Answer::Unfinished));
+        assert_matches!(ran.await.unwrap(), Answer::Unfinished);
         assert_eq!(made_by(&rig, 1).await, 60);
     }
 }
@@ -149,7 +149,7 @@ async fn a_journal_above_one_mebibyte_can_be_settled() {
     for _ in 0..2 {
         rig.store.resolve(&seen, &decision, &decided(), RETENTION).await.expect("also when it is sent again");
     }
-    assert!(matches!(run(&rig, work).await, Ok(Answer::Executed(_))));
+    assert_matches!(run(&rig, work).await, Ok(Answer::Executed(_)));
     assert_eq!(made_by(&rig, 1).await, 2);
 }
 

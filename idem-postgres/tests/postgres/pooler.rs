@@ -1,5 +1,7 @@
 //! Statements behind a pooler.
 
+use std::assert_matches;
+
 use idem_core::{KeyStore, error::StoreErrorKind, store::ClaimOutcome};
 use idem_postgres::PostgresStore;
 use idem_test_support::{Proxy, contains, postgres};
@@ -18,7 +20,7 @@ async fn unnamed_statements_run_in_a_transaction_of_their_own() {
     let key = id("k");
     let claim = claimed(store.claim(&asks(&key)).await);
     store.complete(&claim, &answer(), RETENTION).await.unwrap();
-    assert!(matches!(store.claim(&asks(&key)).await, Ok(ClaimOutcome::Completed(_))));
+    assert_matches!(store.claim(&asks(&key)).await, Ok(ClaimOutcome::Completed(_)));
     assert_eq!(kind(store.release(&claim, RETENTION).await), StoreErrorKind::ClaimLost);
     let begun = proxy.statements().iter().skip(before).filter(|sql| sql.starts_with("BEGIN")).count();
     let ended = proxy.statements().iter().skip(before).filter(|sql| sql.starts_with("COMMIT")).count();

@@ -1,6 +1,6 @@
 //! Many callers with one key, at every isolation level that a database may have by default, and callers that wait for a row.
 
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use idem_core::{
     KeyStore,
@@ -134,7 +134,7 @@ async fn a_sweep_never_deletes_a_key_that_is_claimed_again() {
         for outcome in race.await {
             match outcome {
                 Ok(claim) => {
-                    assert!(matches!(claim.origin(), Origin::New | Origin::Expired), "{claim:?}");
+                    assert_matches!(claim.origin(), Origin::New | Origin::Expired, "{claim:?}");
                     assert_eq!(record().await.fence(), claim.fence());
                     rig.store.complete(&claim, &answer(), RETENTION).await.unwrap();
                 }

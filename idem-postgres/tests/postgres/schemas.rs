@@ -1,5 +1,7 @@
 //! A store finds the schema of its tables when it is created. A later change of the search path has no effect.
 
+use std::assert_matches;
+
 use idem_core::{KeyStore as _, error::StoreErrorKind, store::ClaimOutcome};
 use idem_postgres::{PostgresStore, Settings};
 
@@ -23,7 +25,7 @@ async fn a_schema_that_comes_first_in_the_search_path_hides_no_key() {
     rig.sql("CREATE SCHEMA service").await;
     let store = restarted(&rig, "service, public", patient()).await.expect("the tables are in public");
     store.migrate().await.expect("there is nothing to do");
-    assert!(matches!(store.claim(&asks(&id("k"))).await, Ok(ClaimOutcome::Completed(_))));
+    assert_matches!(store.claim(&asks(&id("k"))).await, Ok(ClaimOutcome::Completed(_)));
 }
 
 #[tokio::test]
@@ -37,7 +39,7 @@ async fn a_search_path_that_changes_on_a_connection_leads_to_no_other_table() {
         sqlx::query("SET search_path = copy").execute(store.pool()).await.unwrap();
     }
     store.complete(&claim, &answer(), RETENTION).await.expect("the same table");
-    assert!(matches!(store.claim(&asks(&id("k"))).await, Ok(ClaimOutcome::Completed(_))));
+    assert_matches!(store.claim(&asks(&id("k"))).await, Ok(ClaimOutcome::Completed(_)));
 }
 
 #[tokio::test]

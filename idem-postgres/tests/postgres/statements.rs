@@ -1,6 +1,6 @@
 //! The statements that each call sends, and how much they write.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::{
     KeyStore, StoredResponse,
@@ -143,11 +143,11 @@ async fn a_replay_a_conflict_and_a_mismatch_write_nothing() {
     sqlx::query("VACUUM FREEZE idempotency_key").execute(store.pool()).await.expect("a clean table");
     let before = watched.writes().await;
     for _ in 0..100 {
-        assert!(matches!(store.claim(&same("completed")).await, Ok(ClaimOutcome::Completed(_))));
-        assert!(matches!(store.claim(&same("running")).await, Ok(ClaimOutcome::InProgress { .. })));
-        assert!(matches!(store.claim(&same("doubtful")).await, Ok(ClaimOutcome::InDoubt { .. })));
-        assert!(matches!(store.claim(&other("completed")).await, Ok(ClaimOutcome::Mismatch)));
-        assert!(matches!(store.claim(&other("running")).await, Ok(ClaimOutcome::Mismatch)));
+        assert_matches!(store.claim(&same("completed")).await, Ok(ClaimOutcome::Completed(_)));
+        assert_matches!(store.claim(&same("running")).await, Ok(ClaimOutcome::InProgress { .. }));
+        assert_matches!(store.claim(&same("doubtful")).await, Ok(ClaimOutcome::InDoubt { .. }));
+        assert_matches!(store.claim(&other("completed")).await, Ok(ClaimOutcome::Mismatch));
+        assert_matches!(store.claim(&other("running")).await, Ok(ClaimOutcome::Mismatch));
     }
     assert_eq!(watched.writes().await, before);
 
@@ -258,7 +258,7 @@ async fn a_table_may_change_under_prepared_statements() {
         store.release(&claim, RETENTION).await.expect("a release");
         let claim = claimed(store.claim(&asks(&key)).await);
         store.complete(&claim, &answer(), RETENTION).await.expect("it completes");
-        assert!(matches!(store.claim(&asks(&key)).await, Ok(ClaimOutcome::Completed(_))));
+        assert_matches!(store.claim(&asks(&key)).await, Ok(ClaimOutcome::Completed(_)));
         assert!(store.find(&key).await.expect("it is found").is_some());
         assert_eq!(store.stuck(10).await.expect("a look").len(), 0);
         assert_eq!(store.sweep(10).await.expect("a sweep"), 0);

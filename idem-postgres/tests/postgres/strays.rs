@@ -1,5 +1,7 @@
 //! State that other code leaves on the connections of the application's pool.
 
+use std::assert_matches;
+
 use idem_core::{KeyStore as _, engine::Answer, store::ClaimOutcome};
 use sqlx::{AssertSqlSafe, PgPool};
 
@@ -35,7 +37,7 @@ async fn a_claim_and_its_end_do_not_meet_what_others_left_on_the_pool() {
         let claim = claimed(shop.store.claim(&asks(&id("k"))).await);
         shop.store.complete(&claim, &answer(), RETENTION).await.expect("it completes");
         let elsewhere = shop.rig.store.claim(&asks(&id("k"))).await;
-        assert!(matches!(elsewhere, Ok(ClaimOutcome::Completed(_))), "{stray}: {elsewhere:?}");
+        assert_matches!(elsewhere, Ok(ClaimOutcome::Completed(_)), "{stray}: {elsewhere:?}");
     }
 }
 
@@ -48,7 +50,7 @@ async fn a_transaction_begins_on_a_connection_that_can_keep_its_promise() {
         let ran = shop.order().await;
         assert!(executed(&ran), "{stray}: {ran:?}");
         let elsewhere = shop.order_elsewhere().await;
-        assert!(matches!(elsewhere, Ok(Answer::Replayed(_))), "{stray}: {elsewhere:?}");
+        assert_matches!(elsewhere, Ok(Answer::Replayed(_)), "{stray}: {elsewhere:?}");
         assert_eq!(shop.orders().await, 1, "{stray}");
     }
 }

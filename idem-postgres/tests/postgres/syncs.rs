@@ -1,6 +1,6 @@
 //! Which commits wait for the disk, and what follows if the server loses one that did not.
 
-use std::{future::pending, process::Command, sync::Arc, time::Duration};
+use std::{assert_matches, future::pending, process::Command, sync::Arc, time::Duration};
 
 use idem_core::{
     BoxError, Effect, Engine, Job, KeyStore as _, Operation, Policy, StoredResponse,
@@ -42,7 +42,7 @@ where
     }
     let (store, engine) = (rig.store.clone(), Engine::new(rig.store.clone()));
     let ran = engine.run(id("k"), print(1), &Policy::default(), move |op| work(store, op)).await;
-    assert!(matches!(ran, Ok(Answer::Executed(_))), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::Executed(_)));
     sqlx::query_scalar("SELECT what FROM commits ORDER BY n").fetch_all(&rig.direct).await.unwrap()
 }
 
@@ -202,7 +202,7 @@ async fn the_owner_of_a_lost_claim_gives_the_worker_no_key_that_a_retry_has_ende
             repeat.release().await;
         };
         let (ran, ()) = tokio::join!(prepared.run(move |op| end(store, op)), crash);
-        assert!(matches!(ran, Ok(Answer::InProgress { .. })), "{ran:?}");
+        assert_matches!(ran, Ok(Answer::InProgress { .. }));
         assert_eq!(rig.record(&id("k")).await.unwrap().state.name(), "failed");
     }
 }
@@ -236,7 +236,7 @@ async fn a_run_ends_its_operation_although_the_server_has_lost_its_result() {
         end(store, op).await
     };
     let ran = engine.run(id("k"), print(1), &Policy::default().lease(LEASE), work).await;
-    assert!(matches!(ran, Ok(Answer::Executed(_))), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::Executed(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -286,11 +286,11 @@ async fn a_server_that_syncs_no_commit_forgets_no_payment_in_a_crash() {
             Ok::<_, BoxError>(op.complete(StoredResponse::new(201, "paid")?).await?)
         };
         let ran = Engine::new(rig.store.clone()).run(id("k"), print(1), &Policy::default(), pay).await;
-        assert!(matches!(ran, Ok(Answer::Executed(_))), "{ran:?}");
+        assert_matches!(ran, Ok(Answer::Executed(_)));
         server.kill().await;
         server.start().await;
         let again = Engine::new(rig.another(2).await).run(id("k"), print(1), &Policy::default(), pay).await;
-        assert!(matches!(again, Ok(Answer::Replayed(_))), "{again:?}");
+        assert_matches!(again, Ok(Answer::Replayed(_)));
     }
 }
 

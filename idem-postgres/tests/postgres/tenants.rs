@@ -1,6 +1,6 @@
 //! The application's transaction is the application's: its role, its search path and its clock.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use idem_core::{
@@ -202,10 +202,7 @@ async fn a_hook_that_fails_for_one_tenant_holds_back_only_that_one() {
         assert!(executed(&sound), "{sound:?}");
     }
     let refused = order("broken", "SET ROLE nobody", 0).await;
-    assert!(
-        matches!(&refused, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Unavailable),
-        "{refused:?}"
-    );
+    assert_matches!(&refused, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Unavailable);
 }
 
 /// Ends 20 operations at the same moment, each with this statement.

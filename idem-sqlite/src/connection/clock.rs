@@ -81,6 +81,8 @@ impl Reading {
 #[cfg(test)]
 #[cfg(feature = "__test")]
 mod tests {
+    use std::assert_matches;
+
     use idem_core::{
         Fingerprint, KeyId, KeyStore as _, Scope, StoredResponse,
         admin::Admin as _,
@@ -124,12 +126,12 @@ mod tests {
 
             for store in &stores {
                 assert_eq!(store.sweep(10).await.unwrap(), 0);
-                assert!(matches!(claim(store, "done").await, ClaimOutcome::Completed(_)));
+                assert_matches!(claim(store, "done").await, ClaimOutcome::Completed(_));
                 let ClaimOutcome::InProgress { retry_after } = claim(store, "open").await else { panic!() };
                 assert!(retry_after <= HOUR + Duration::from_secs(2), "corrected once: {retry_after:?}");
             }
             store.__elapse(3 * HOUR).await.unwrap();
-            assert!(matches!(claim(store, "open").await, ClaimOutcome::InDoubt { .. }), "{days}");
+            assert_matches!(claim(store, "open").await, ClaimOutcome::InDoubt { .. }, "{days}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! SIGKILL before and after each write, and in the middle of writes.
 
 use std::{
+    assert_matches,
     collections::BTreeSet,
     env, fs,
     io::Write as _,
@@ -95,7 +96,7 @@ async fn a_kill_at_any_write_leaves_one_charge_with_its_rows() {
         rig.harness.elapse(HOUR).await;
         let store = rig.store.clone();
         let retry = run(store.clone(), "k", |op| buy(op, store)).await.unwrap();
-        assert!(matches!(retry, Answer::Executed(it) | Answer::Replayed(it) if it == answer()), "{points:?}");
+        assert_matches!(retry, Answer::Executed(it) | Answer::Replayed(it) if it == answer(), "{points:?}");
         let charges = fs::read_to_string(ledger(&rig.store)).unwrap().lines().collect::<BTreeSet<_>>().len();
         let counts = (charges, rig.count("orders").await, rig.count("idempotency_key_outbox").await);
         assert_eq!(counts, (1, 2, 1), "{points:?}");

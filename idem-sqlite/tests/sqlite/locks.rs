@@ -1,6 +1,6 @@
 //! What happens beside a transaction, and after one that ended too early.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::{
     BoxError, Effect, Engine, KeyStore as _, Operation, Policy,
@@ -49,10 +49,10 @@ async fn a_renewal_beside_a_long_transaction_holds_other_processes_off() {
         .await
         .unwrap();
     long.commit().await.unwrap();
-    assert!(matches!(other.claim(&request("k")).await.unwrap(), ClaimOutcome::InProgress { .. }));
+    assert_matches!(other.claim(&request("k")).await.unwrap(), ClaimOutcome::InProgress { .. });
     assert_eq!(other.stuck(10).await.unwrap(), []);
     store.renew(&owner, Duration::ZERO).await.unwrap();
-    assert!(matches!(other.claim(&request("k")).await.unwrap(), ClaimOutcome::Claimed(_)), "it was released");
+    assert_matches!(other.claim(&request("k")).await.unwrap(), ClaimOutcome::Claimed(_), "it was released");
 }
 
 #[tokio::test]
@@ -80,7 +80,7 @@ async fn a_long_transaction_keeps_its_own_lease() {
         tokio::time::timeout(Duration::from_mins(1), async { while end().await == first {} }).await?;
         Ok(tx.complete(answer()).await?)
     });
-    assert!(matches!(ran.await, Ok(Answer::Executed(_))));
+    assert_matches!(ran.await, Ok(Answer::Executed(_)));
 }
 
 #[tokio::test]

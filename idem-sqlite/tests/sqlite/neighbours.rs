@@ -1,6 +1,6 @@
 //! What an application does beside the store never stops it.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::{BoxError, engine::Answer};
 use idem_sqlite::{Settings, SqliteStore};
@@ -72,7 +72,7 @@ async fn the_holder_of_the_lock_reads_while_writers_fill_the_pool() {
         writers.join_all().await;
         Ok(completed)
     });
-    assert!(matches!(ran.await, Ok(Answer::Executed(_))));
+    assert_matches!(ran.await, Ok(Answer::Executed(_)));
     let task = tokio::spawn(async move {
         let mut tx = consumer.pool().begin().await?;
         assert!(consumer.inbox().once(&mut tx, "ledger", "event").await?);

@@ -1,5 +1,7 @@
 //! A file of each version of the schema opens, whole.
 
+use std::assert_matches;
+
 use idem_core::{
     engine::Answer,
     outbox::{MemoryPublisher, Relay},
@@ -33,9 +35,7 @@ async fn version_1_is_replayed_resumed_and_relayed() {
     Relay::new(store.clone(), publisher).pass().await.unwrap();
     assert_eq!(received.try_recv().unwrap().id().to_string(), "040d5483-44c5-8789-8f39-d7d8d42b169c");
     let shop = store.clone();
-    assert!(
-        matches!(run(store.clone(), "k", |op| buy(op, shop)).await, Ok(Answer::Executed(it)) if it == answer())
-    );
+    assert_matches!(run(store.clone(), "k", |op| buy(op, shop)).await, Ok(Answer::Executed(it)) if it == answer());
     assert_eq!(std::fs::read_to_string(ledger(&store)).unwrap(), "ba974c12f451fe81bcb0efc168828156\n");
     assert_eq!(sqlx::query("SELECT 1 FROM orders").fetch_all(store.pool()).await.unwrap().len(), 4);
 }

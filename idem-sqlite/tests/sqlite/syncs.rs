@@ -1,6 +1,6 @@
 //! Which commits wait for the disk.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::{
     Effect, Engine, Job, KeyStore as _, Operation, StoredResponse,
@@ -30,7 +30,7 @@ async fn charge(store: SqliteStore, key: String) {
             Ok(store.begin(op).await?.complete(StoredResponse::new(201, "done")?).await?)
         }
     };
-    assert!(matches!(run(store, &key, work).await, Ok(Answer::Executed(_))));
+    assert_matches!(run(store, &key, work).await, Ok(Answer::Executed(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,7 +66,7 @@ async fn a_deferred_result_keeps_its_commit_and_waits_for_the_disk() {
         op.effect("keyed", Effect::keyed(HOUR).defer_result(), async |_| Ok(())).await?;
         Ok(store.begin(op).await?.complete(StoredResponse::new(201, "done")?).await?)
     };
-    assert!(matches!(run(rig.store.clone(), "k", work).await, Ok(Answer::Executed(_))));
+    assert_matches!(run(rig.store.clone(), "k", work).await, Ok(Answer::Executed(_)));
     assert_eq!((rig.count("commits").await, rig.count("commits WHERE is_synced").await), (4, 4));
 }
 

@@ -7,6 +7,7 @@ mod model;
 mod waiting;
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -247,11 +248,11 @@ async fn a_takeover_and_a_write_set_of_one_group_never_both_succeed() {
         let retry = request(&late.key);
         let (outcome, ends) = tokio::join!(biased; rig.store.claim(&retry), together(vec![late, neighbour]));
         if is_taken_over {
-            assert!(matches!(outcome, Ok(ClaimOutcome::Claimed(_))), "{outcome:?}");
+            assert_matches!(outcome, Ok(ClaimOutcome::Claimed(_)));
             assert_eq!(ends, [Err(ClaimLost), Err(RolledBack)]);
             assert_whole(&rig, 0).await;
         } else {
-            assert!(matches!(outcome, Ok(ClaimOutcome::Completed(_))), "{outcome:?}");
+            assert_matches!(outcome, Ok(ClaimOutcome::Completed(_)));
             assert_whole(&rig, 2).await;
         }
     }

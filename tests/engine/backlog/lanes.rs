@@ -1,6 +1,6 @@
 //! What the turns must not cost: lists without a backlog, single passes, other lanes, and a quick stop.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
@@ -117,5 +117,5 @@ async fn a_healthy_route_does_not_release_the_brake_of_one_whose_provider_is_dow
         drop(books);
         assert_eq!(shop.booked() > 100, has_neighbour);
     }
-    assert!(matches!(calls[..], [alone, beside] if beside <= alone), "{calls:?}");
+    assert_matches!(calls[..], [alone, beside] if beside <= alone, "{calls:?}");
 }

@@ -1,6 +1,6 @@
 //! Other requests and sweeps while a worker finishes.
 
-use std::future::pending;
+use std::{assert_matches, future::pending};
 
 use idem::conformance::Call;
 use tokio::{
@@ -69,7 +69,7 @@ async fn overtaken(rig: &Rig, later: impl Future<Output = ()>) {
     let meanwhile = async {
         held.arrived().await;
         let client = rig.other().run(key(0), same(), &resumable().policy, pay).await;
-        assert!(matches!(client, Ok(Answer::Executed(_))), "{client:?}");
+        assert_matches!(client, Ok(Answer::Executed(_)));
         rig.clock.advance(Policy::RETENTION + LEASE);
         later.await;
         held.release();
@@ -115,7 +115,7 @@ async fn an_operation_that_ends_after_it_was_listed_is_left_alone() {
     let meanwhile = async {
         held.arrived().await;
         let client = rig.other().run(key(0), same(), &resumable().policy, pay).await;
-        assert!(matches!(client, Ok(Answer::Executed(_))), "{client:?}");
+        assert_matches!(client, Ok(Answer::Executed(_)));
         held.release();
     };
     assert_eq!(tokio::join!(pass(&worker), meanwhile).0, NOTHING);
@@ -150,7 +150,7 @@ async fn an_operation_whose_client_was_told_that_it_failed_is_left_alone() {
         held.arrived().await;
         let give_up = async |_: Operation| Ok::<_, BoxError>(Ending::Unfinished);
         let client = rig.other().run(key(0), same(), &resumable().policy, give_up).await;
-        assert!(matches!(client, Ok(Answer::Unfinished)), "{client:?}");
+        assert_matches!(client, Ok(Answer::Unfinished));
         held.release();
     };
     assert_eq!(tokio::join!(pass(&worker), meanwhile).0, UNSETTLED);

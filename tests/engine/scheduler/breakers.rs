@@ -1,6 +1,9 @@
 //! The number by which a store, such as Postgres, gives each handler a circuit breaker of its own.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    assert_matches,
+    sync::{Arc, Mutex},
+};
 
 use async_trait::async_trait;
 use idem::{
@@ -47,8 +50,5 @@ async fn queued_jobs_with_one_name_and_different_inputs_are_different_handlers()
     relay().job(&of_texts).pass().await.unwrap();
 
     let handlers = handlers.lock().unwrap();
-    assert!(
-        matches!(handlers[..], [first, second, third] if first == second && second != third),
-        "{handlers:?}"
-    );
+    assert_matches!(handlers[..], [first, second, third] if first == second && second != third, "{handlers:?}");
 }

@@ -1,6 +1,7 @@
 //! A name stores what a job of that name stores, and keeps its keys beyond its longest delay.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -122,7 +123,7 @@ async fn a_handler_runs_one_job_and_cancels_another() {
     assert_eq!(status(&app, "POST /now").await, 200);
 
     running.job(RENEWAL).run("first", "first".to_owned()).await.unwrap();
-    assert!(matches!(running.job(RENEWAL).run("second", String::new()).await, Err(JobError::Cancelled)));
+    assert_matches!(running.job(RENEWAL).run("second", String::new()).await, Err(JobError::Cancelled));
     assert_eq!(club.calls(), [1]);
 }
 

@@ -1,6 +1,6 @@
 //! One operation, the processes that die during it, and the checks of the final result.
 
-use std::{env, fmt, process::Stdio, time::Duration};
+use std::{assert_matches, env, fmt, process::Stdio, time::Duration};
 
 use idem::{
     BoxError, PostgresStore,
@@ -179,7 +179,7 @@ impl Case {
             let charged = self.provider.charges().len();
             assert!(charged <= 1, "{point}: {charged}");
             self.assert_rows(point, 0).await;
-            assert!(matches!(self.run().await, Ok(Answer::InDoubt { .. })), "{point}: until it is checked");
+            assert_matches!(self.run().await, Ok(Answer::InDoubt { .. }), "{point}: until it is checked");
             let look = move |_| async move {
                 Ok::<_, BoxError>(if charged == 1 { Finding::Happened(1_u64) } else { Finding::DidNotHappen })
             };
@@ -188,7 +188,7 @@ impl Case {
         }
         let body = answer(point, if in_doubt { self.run().await } else { first });
         let again = self.run().await;
-        assert!(matches!(again, Ok(Answer::Replayed(_))), "{point}: {again:?}");
+        assert_matches!(again, Ok(Answer::Replayed(_)), "{point}: {again:?}");
         assert_eq!(answer(point, again), body, "{point}");
         self.assert_rows(point, 1).await;
         self.assert_books(point);

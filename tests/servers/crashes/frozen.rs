@@ -1,7 +1,7 @@
 //! Freezes a real process before its at-most-once call has sent anything, on each SQL store.
 
 use std::{
-    env, fs,
+    assert_matches, env, fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
     process::Stdio,
@@ -72,7 +72,7 @@ async fn reconcile_and_pay<S: Admin + Clone>(store: &S, bank: &Path) {
         sleep(LEASE / 10).await;
     }
     assert_eq!(transfers(bank), 0, "the finding is right");
-    assert!(matches!(pay(store, bank, async {}).await, Ok(Answer::Executed(_))));
+    assert_matches!(pay(store, bank, async {}).await, Ok(Answer::Executed(_)));
 }
 
 struct Frozen(Child);
@@ -135,7 +135,7 @@ async fn a_thawed_call_that_holds_the_only_connection_of_the_pool_is_booked() {
     let folder = tempfile::tempdir().unwrap();
     let bank = folder.path().join("ledger");
     Frozen::in_its_call(&database.url(), &bank).await.thaw_and_end().await;
-    assert!(matches!(pay(&store, &bank, async {}).await, Ok(Answer::Replayed(_))));
+    assert_matches!(pay(&store, &bank, async {}).await, Ok(Answer::Replayed(_)));
     assert_eq!(transfers(&bank), 1);
 }
 

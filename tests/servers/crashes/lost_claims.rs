@@ -1,6 +1,7 @@
 //! Postgres crashes between an unsynced claim and the first effect, and really loses the claim. Its owner lives on.
 
 use std::{
+    assert_matches,
     process::Command,
     sync::{Arc, Mutex},
     time::Duration,
@@ -172,7 +173,7 @@ impl Shop {
         let before = self.calls();
         self.state.go_on.send_replace(true);
         for (first, ended) in FIRSTS.into_iter().zip(join_all(owners).await) {
-            assert!(matches!(ended, Ok(Err(JobError::Retry(_)))), "{first:?}: {ended:?}");
+            assert_matches!(ended, Ok(Err(JobError::Retry(_))), "{first:?}: {ended:?}");
         }
         assert_eq!(self.calls(), before);
     }

@@ -13,7 +13,7 @@ mod payouts;
 mod provider;
 mod shop;
 
-use std::env;
+use std::{assert_matches, env};
 
 use case::{Case, Point, Side, points, statements};
 use idem::{PostgresStore, engine::Answer};
@@ -82,7 +82,7 @@ async fn a_record_that_was_lost_costs_a_second_effect_unless_the_provider_knows_
     for (kind, charges) in [(Kind::Repeatable, 2), (Kind::Keyed, 1), (Kind::AtMostOnce, 2)] {
         let case = Case::new(kind, None).await;
         for _ in 0..2 {
-            assert!(matches!(case.run().await, Ok(Answer::Executed(_))), "{kind:?}");
+            assert_matches!(case.run().await, Ok(Answer::Executed(_)), "{kind:?}");
             case.forget().await;
         }
         assert_eq!(case.counts(), (2, charges), "{kind:?}");

@@ -1,6 +1,6 @@
 //! A batch of 1,000 payouts whose process is killed 20 times.
 
-use std::{env, process::Stdio, time::Duration};
+use std::{assert_matches, env, process::Stdio, time::Duration};
 
 use idem::{
     BoxError, Effect, Engine, Fingerprint, KeyId, Operation, Policy, PostgresStore, Scope, StoredResponse,
@@ -54,9 +54,7 @@ async fn kill_twenty_times(has_keys: bool) {
         elapse(&bank, "idempotency_key", Duration::from_mins(5)).await;
         assert_eq!(worker.pass().await.unwrap().settled, usize::from(!has_keys));
     }
-    assert!(
-        matches!(pay_all(&store, has_keys, 1000).await, Answer::Executed(answer) if answer.body() == "499500")
-    );
+    assert_matches!(pay_all(&store, has_keys, 1000).await, Answer::Executed(answer) if answer.body() == "499500");
     let counts = sqlx::query_as("SELECT count(*), count(DISTINCT payee) FROM ledger").fetch_one(&bank).await;
     assert_eq!(counts.ok(), Some((1000_i64, 1000_i64)));
 }

@@ -1,6 +1,6 @@
 //! No marker of a field is found where a store or a log leaves its bytes. Without a keyring, each is found.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{assert_matches, fs, path::Path, process::Command, time::Duration};
 
 use futures_util::StreamExt as _;
 use idem::{
@@ -107,7 +107,7 @@ async fn use_the_paths_of_postgres(shop: &Shop<PostgresStore>, url: &str) {
         drop(prepare().run(work.clone()).await.unwrap());
         // The hint in Redis may outlive the commit.
         let again = prepare().wait(Duration::from_mins(1)).run(work).await.unwrap();
-        assert!(matches!(&again, Answer::Replayed(it) if *it == shop.answer()), "{way}: {again:?}");
+        assert_matches!(&again, Answer::Replayed(it) if *it == shop.answer(), "{way}: {again:?}");
     }
     let mut tx = shop.store.transaction_with(begin()).await.unwrap();
     tx.emit_all([shop.message("own payload")]).await.unwrap();

@@ -1,6 +1,6 @@
 //! Missing keys, changed bytes, rotation, and the work of operators.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{assert_matches, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use axum::{Router, routing::post};
 use idem::{
@@ -37,17 +37,14 @@ on_both! {
 async fn is_refused(shop: &Shop<impl TestStore>, id: &KeyId, kind: Kind, why: &str) {
     let calls = shop.calls.load(Relaxed);
     let answer = shop.order(id, kind).await;
-    assert!(matches!(&answer, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Corrupt), "{answer:?}");
+    assert_matches!(&answer, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Corrupt);
     assert!(is_logged(&["ERROR", &id.name(), why]), "no line says: {why}");
     assert_eq!(shop.calls.load(Relaxed), calls);
 }
 
 async fn ends(shop: &Shop<impl TestStore>, id: &KeyId, kind: Kind) {
     let answer = shop.order(id, kind).await.unwrap();
-    assert!(
-        matches!(&answer, Answer::Executed(it) | Answer::Replayed(it) if *it == shop.answer()),
-        "{answer:?}"
-    );
+    assert_matches!(&answer, Answer::Executed(it) | Answer::Replayed(it) if *it == shop.answer());
 }
 
 /// Each key in use, with its records, the open ones of them, and its messages.
@@ -67,7 +64,7 @@ async fn without_its_key_nothing_runs_and_nothing_is_published_or_decided<S: Tes
         }
         is_refused(&other, &done, Kind::Long, &missing).await;
         is_refused(&other, &stopped, Kind::Usual, &missing).await;
-        assert!(matches!(other.order(&doubt, Kind::Usual).await, Ok(Answer::InDoubt { .. })));
+        assert_matches!(other.order(&doubt, Kind::Usual).await, Ok(Answer::InDoubt { .. }));
         assert_eq!(other.engine.status(&done).await.unwrap_err().kind(), ErrorKind::Corrupt);
         assert_eq!(
             other.engine.cancel(&done, &Policy::default()).await.unwrap_err().kind(),
@@ -181,7 +178,7 @@ async fn each_deploy_of_turning_it_on_and_rotating_reads_what_its_neighbours_wri
         assert_eq!(strict.engine.cancel(&cancelled, &Policy::default()).await.unwrap(), KeyStatus::Cancelled);
     }
     let answer = strict.order(&cancelled, Kind::Usual).await;
-    assert!(matches!(answer, Ok(Answer::Cancelled)));
+    assert_matches!(answer, Ok(Answer::Cancelled));
 
     drop(deploys[2].order(&doubt, Kind::Doubt).await);
     // `stopped` counts twice: its journal is still plain.
@@ -287,7 +284,7 @@ async fn the_wrapper_alone_seals_what_a_transaction_writes<S: TestStore>() {
 
     shop.engine = idem::Engine::new(Encrypted::new(plain.encrypted(keyring(1)), keyring(1)));
     let twice = shop.order(&id(), Kind::Usual).await;
-    assert!(matches!(twice, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Invalid));
+    assert_matches!(twice, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Invalid);
     let forged = async |op: idem::Operation| {
         op.complete(StoredResponse::new(200, "")?.header("\u{1}sealed", "")).await
     };
@@ -350,5 +347,5 @@ async fn a_strict_keyring_reads_the_tombstone_of_unfinished_work<S: TestStore>()
     shop.engine.run(failed.clone(), same, &Policy::default(), work).await.unwrap_err();
     assert_eq!(shop.store.drop_answers(Duration::ZERO, 10).await.unwrap(), 1);
     let answer = shop.order(&failed, Kind::Usual).await;
-    assert!(matches!(answer, Ok(Answer::ExpiredUnfinished)), "{answer:?}");
+    assert_matches!(answer, Ok(Answer::ExpiredUnfinished));
 }

@@ -1,6 +1,7 @@
 //! An SDK that sends a call again by itself, as in the documentation of `Fault`.
 
 use std::{
+    assert_matches,
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex},
     time::Duration,
@@ -153,6 +154,6 @@ async fn a_real_400_then_waits_for_an_operator() {
         assert_eq!(shop.pay("key").await, 503);
     }
     let stuck = shop.store.stuck(9).await.unwrap();
-    assert!(matches!(&stuck[..], [only] if only.is_blocked()), "{stuck:?}");
+    assert_matches!(&stuck[..], [only] if only.is_blocked(), "{stuck:?}");
     assert_eq!(shop.charges(), 0);
 }

@@ -1,5 +1,7 @@
 //! The gallery: mistakes around the handler, in keys, layers and workers.
 
+use std::assert_matches;
+
 use axum::{Router, extract::State, middleware::map_response, response::Response, routing::post};
 use http::{HeaderMap, HeaderName, StatusCode};
 use idem::{
@@ -163,7 +165,7 @@ async fn consume(trial: &Trial<MemoryHarness>, tag_in_key: bool, tag_in_fingerpr
         })
     };
     trial.run_once(deliver).await;
-    assert!(matches!(trial.run(deliver).await?, Answer::Executed(_) | Answer::Replayed(_)));
+    assert_matches!(trial.run(deliver).await?, Answer::Executed(_) | Answer::Replayed(_));
     assert_eq!(trial.provider("bank").ledger(), ["5 EUR"]);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! A cancel against its request, and keys that outlive their answers.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
@@ -121,7 +122,7 @@ async fn a_call_without_a_mark_that_may_have_happened_prevents_a_cancel() {
                 Policy::LEASE,
                 Policy::RETENTION,
             );
-            assert!(matches!(harness.store().claim(&claim.unwrap()).await, Ok(ClaimOutcome::Claimed(_))));
+            assert_matches!(harness.store().claim(&claim.unwrap()).await, Ok(ClaimOutcome::Claimed(_)));
             harness.elapse(Policy::LEASE).await;
         }
         for provider in attempts {

@@ -1,6 +1,6 @@
 //! The relay is the job's caller, and nothing more.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use idem::{
     BoxError, Effect, Engine, Fingerprint, Job, KeyId, KeyStatus, Operation, Policy, Scope, StoredResponse,
@@ -75,7 +75,7 @@ async fn a_job_runs_once_after_the_commit_of_a_step_or_a_response_and_never_afte
     let id = KeyId::new(Scope::new(42).unwrap(), "k".parse().unwrap());
     let engine = Engine::new(shop.store.clone());
     let answer = engine.run(id, Fingerprint::of("accept").finish(), &Policy::default(), accept).await;
-    assert!(matches!(answer, Ok(Answer::Executed(_))), "{answer:?}");
+    assert_matches!(answer, Ok(Answer::Executed(_)));
     assert_eq!(shop.bank.books().calls, 0);
 
     let relay = shop.relay().concurrency(1);
@@ -307,7 +307,7 @@ async fn a_job_that_outlasts_the_wait_goes_on_and_is_found_ended<S: TestStore>()
     while begun.available_permits() == 0 {
         assert_eq!(shop.later(&relay.clone().within(Duration::from_millis(300))).await.failed, 1);
     }
-    assert!(matches!(shop.states().await[..], [Waits { .. }]));
+    assert_matches!(shop.states().await[..], [Waits { .. }]);
     may_end.add_permits(1);
     assert_eq!(engine.drain(Duration::from_mins(5)).await, 0);
 
@@ -428,7 +428,7 @@ async fn a_message_refuses_what_a_run_refuses<S: TestStore>() {
         if let Ok(message) = message {
             shop.emit(message).await;
             assert_eq!(shop.relay().job(&job).pass().await.unwrap().published, 1);
-            assert!(matches!(engine.status(&job.id(&key).unwrap()).await, Ok(KeyStatus::Done(_))));
+            assert_matches!(engine.status(&job.id(&key).unwrap()).await, Ok(KeyStatus::Done(_)));
         }
         assert_eq!(job.run(&key, input).await.is_err(), refused.is_some());
     }

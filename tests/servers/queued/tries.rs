@@ -1,6 +1,7 @@
 //! What counts as a try, and who runs a job after the last one.
 
 use std::{
+    assert_matches,
     future::pending,
     sync::{
         Arc,
@@ -195,7 +196,7 @@ async fn the_message_of_a_job_that_has_ended_needs_no_release_that_reads_its_inp
     }
     new.run("same", input).await.unwrap();
     new.run("other", serde_json::json!({})).await.unwrap();
-    assert!(matches!(new.cancel("cancelled").await, Ok(idem::KeyStatus::Cancelled)));
+    assert_matches!(new.cancel("cancelled").await, Ok(idem::KeyStatus::Cancelled));
     shop.later(&shop.relay().job(&old)).await;
     assert_eq!(shop.states().await, [Ended, Dead, Ended, Waits { tries: 0 }]);
 }
@@ -273,7 +274,7 @@ async fn a_stopped_job_does_not_run_until_it_is_retried<S: TestStore>() {
         for _ in 0..3 {
             assert_eq!(shop.later(&relay).await.failed, 1);
         }
-        assert!(matches!(shop.states().await[..], [Waits { .. }]));
+        assert_matches!(shop.states().await[..], [Waits { .. }]);
         assert_eq!(shop.bank.books().calls, 1);
         assert!(shop.store.stuck(9).await.unwrap()[0].is_stopped());
         let version = record(&shop).await.version;
@@ -330,7 +331,7 @@ async fn a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_wor
         }
         assert_eq!(runs.load(SeqCst), most);
         assert!(shop.store.stuck(9).await.unwrap()[0].is_stopped());
-        assert!(matches!(shop.states().await[..], [Waits { .. }]));
+        assert_matches!(shop.states().await[..], [Waits { .. }]);
     }
 }
 
@@ -419,7 +420,7 @@ async fn an_erased_job_that_had_failed_after_a_call_does_not_pass_for_done<S: Te
     assert_eq!(erased.records, 2);
     shop.relay().pass().await.unwrap();
     assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Ended, Dead], 2));
-    assert!(matches!(shop.payout.run("failed", 2).await, Err(idem::JobError::Expired)));
+    assert_matches!(shop.payout.run("failed", 2).await, Err(idem::JobError::Expired));
 }
 
 async fn a_job_that_has_dropped_its_transaction_keeps_its_tries<S: TestStore>() {

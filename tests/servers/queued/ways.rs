@@ -1,6 +1,9 @@
 //! The stored form of a queued job, and the ways of queueing one that only Postgres has.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    assert_matches,
+    time::{Duration, SystemTime},
+};
 
 use idem::{
     BoxError, Engine, Fingerprint, KeyId, Operation, Policy, PostgresStore, Scope, SqliteStore,
@@ -67,7 +70,7 @@ async fn a_write_set_and_another_driver_queue_jobs() {
     let id = KeyId::new(Scope::new(42).unwrap(), "k".parse().unwrap());
     let engine = Engine::new(shop.store.clone());
     let answer = engine.run(id, Fingerprint::of("accept").finish(), &Policy::default(), accept).await;
-    assert!(matches!(answer, Ok(Answer::Executed(_))), "{answer:?}");
+    assert_matches!(answer, Ok(Answer::Executed(_)));
     ended().await;
 
     let mut tx = shop.store.transaction_with(TokioPostgres::begin(connect(&shop), |it| it)).await.unwrap();
@@ -91,7 +94,7 @@ async fn a_step_a_write_set_and_another_driver_keep_the_time_of_a_job() {
     let id = KeyId::new(Scope::new(42).unwrap(), "k".parse().unwrap());
     let engine = Engine::new(shop.store.clone());
     let answer = engine.run(id, Fingerprint::of("accept").finish(), &Policy::default(), accept).await;
-    assert!(matches!(answer, Ok(Answer::Executed(_))), "{answer:?}");
+    assert_matches!(answer, Ok(Answer::Executed(_)));
     let mut tx = shop.store.transaction_with(TokioPostgres::begin(connect(&shop), |it| it)).await.unwrap();
     tx.emit(delayed(3)).await.unwrap();
     tx.commit().await.unwrap();

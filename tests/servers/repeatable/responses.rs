@@ -1,6 +1,6 @@
 //! What a client gets.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -233,7 +233,7 @@ async fn no_request_is_stored_and_a_retry_without_a_record_runs(keys: Keys) {
         till.release();
         assert_eq!(retry.await.unwrap(), "201 run 1");
         let state = keys.record(front, "k").await.unwrap().state;
-        assert!(matches!(state, State::Completed { response, .. } if response.body() == "run 1"));
+        assert_matches!(state, State::Completed { response, .. } if response.body() == "run 1");
     }
 }
 

@@ -1,6 +1,6 @@
 //! A client that runs for days against this project's own server with its keys in Postgres.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use http::Request;
 use idem::{
@@ -95,7 +95,7 @@ async fn after_23_hours_the_answer_is_still_there_and_after_25_nothing_is_sent()
             .shop
             .makes(reference, &[LosesTheAnswer, LosesTheAnswer, Says(503, &[("retry-after", "soon")], "")]);
         let sent = client.send(world.intent(&client, reference).await).await.unwrap();
-        assert!(matches!(sent, Sent::Unknown(intent) if intent.doubt() == Some(Doubt::Attempts)));
+        assert_matches!(sent, Sent::Unknown(intent) if intent.doubt() == Some(Doubt::Attempts));
     }
     drop(client);
 
@@ -139,7 +139,7 @@ async fn the_shop_finishes_a_charge_whose_client_has_left() {
     let world = World::new().await;
     world.shop.makes("left", &[MissesTheReply]);
     let client = world.client().await.retry(Retry::default().failures(1));
-    assert!(matches!(client.send(world.intent(&client, "left").await).await.unwrap(), Sent::Unknown(_)));
+    assert_matches!(client.send(world.intent(&client, "left").await).await.unwrap(), Sent::Unknown(_));
     elapse(&world.records, "idempotency_key", HOUR).await;
     let completed = "SELECT 1 FROM idempotency_key WHERE status = 'completed'";
     while sqlx::query(completed).fetch_optional(&world.records).await.unwrap().is_none() {

@@ -1,5 +1,7 @@
 //! A crash test for each further branch of the service.
 
+use std::assert_matches;
+
 use axum::{Json, Router, extract::Path, http::StatusCode, routing::post};
 use idem::BoxError;
 use idem::testing::{self, Harness, Quirk, SqliteHarness, Trial, crash_test};
@@ -97,7 +99,7 @@ async fn the_charge_of_a_client_that_leaves_is_booked() {
         let (router, _running) = start(trial, providers(trial, bank.clone())).await?;
         trial.send_and_leave(&router, &request("/v1/payments", "k1", payment("o1", 200))?).await;
         let books = (bank.ledger().len(), balance(trial).await?, trial.run_queued().await.len());
-        assert!(matches!(books, (0, 0, 0) | (1, 200, 1)), "{books:?}");
+        assert_matches!(books, (0, 0, 0) | (1, 200, 1));
         Ok(())
     })
     .await;
@@ -193,7 +195,7 @@ async fn a_receipt_is_mailed_wherever_its_job_fails() {
         execute(trial, PAID).await?;
         trial.run(|| running.job(RECEIPT).run("ch_0", "ch_0".to_owned())).await?;
         let mails = trial.provider("mail").ledger();
-        assert!(matches!(mails.len(), 1 | 2), "{mails:?}");
+        assert_matches!(mails.len(), 1 | 2, "{mails:?}");
         Ok(())
     })
     .await;

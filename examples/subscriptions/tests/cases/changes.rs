@@ -1,5 +1,7 @@
 //! Customers subscribe, move, pause, revive and pay early.
 
+use std::assert_matches;
+
 use idem_test_support::rounds;
 
 use super::customer::{Customer, move_to_day};
@@ -10,7 +12,7 @@ async fn two_tabs_make_one_subscription() {
     let shop = Shop::open().await;
     let bob = Customer::new(&open_routes(&shop.app), "bob");
     let statuses = tokio::join!(bob.subscribe(), bob.subscribe());
-    assert!(matches!(statuses, (201, 409) | (409, 201)), "{statuses:?}");
+    assert_matches!(statuses, (201, 409) | (409, 201));
     shop.wait(A_WHILE).await;
     assert_eq!(shop.paid().await, [1]);
 }
@@ -63,7 +65,7 @@ async fn two_changes_that_race_two_relays_charge_once() {
             run_due_work(&shop.app),
             run_due_work(&shop.app),
         );
-        assert!(matches!((moved, paid_now), (200 | 409, 409) | (409, 200)), "{moved}, {paid_now}");
+        assert_matches!((moved, paid_now), (200 | 409, 409) | (409, 200), "{moved}, {paid_now}");
         shop.wait(A_WHILE).await;
         assert_eq!(shop.paid().await, Vec::from_iter(1..=period));
     }

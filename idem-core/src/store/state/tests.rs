@@ -2,7 +2,10 @@
 
 mod whole;
 
-use std::time::{Duration, SystemTime};
+use std::{
+    assert_matches,
+    time::{Duration, SystemTime},
+};
 
 use super::*;
 use crate::{
@@ -114,7 +117,7 @@ fn row_3_another_fingerprint_is_a_mismatch_in_every_state() {
     for record in [&live, &doubtful, &completed, &failed] {
         for now in [start(), start() + LEASE] {
             let other = asks(Fingerprints::new(print(1, 9)));
-            assert!(matches!(outcome(record, &other, now), (None, ClaimOutcome::Mismatch)));
+            assert_matches!(outcome(record, &other, now), (None, ClaimOutcome::Mismatch));
             let unknown = asks(Fingerprints::new(print(2, 1)));
             let transition = claim_at(record, &unknown, now);
             assert_eq!(transition.answer.expect_err("not comparable").kind(), StoreErrorKind::Unavailable);
@@ -192,7 +195,7 @@ fn rows_8_and_9_meet_at_repeat_until() {
     let window = LEASE + Duration::from_secs(5);
     let record =
         wrote(&record, &Command::Checkpoint(&claim, &point(1, "mark"), Repeat::Until(window)), start());
-    assert!(matches!(outcome(&record, &request(), start() + window - TICK).1, ClaimOutcome::Claimed(_)));
+    assert_matches!(outcome(&record, &request(), start() + window - TICK).1, ClaimOutcome::Claimed(_));
     let (write, doubt) = outcome(&record, &request(), start() + window);
     assert!(
         write.is_none() && matches!(doubt, ClaimOutcome::InDoubt { since } if since == start() + window),
@@ -200,8 +203,8 @@ fn rows_8_and_9_meet_at_repeat_until() {
     );
     let (never, _) = in_doubt();
     let (_, doubt) = outcome(&never, &request(), start() + LEASE);
-    assert!(matches!(doubt, ClaimOutcome::InDoubt { since } if since == start() + LEASE), "{doubt:?}");
-    assert!(matches!(outcome(&never, &request(), start() + LEASE - TICK).1, ClaimOutcome::InProgress { .. }));
+    assert_matches!(doubt, ClaimOutcome::InDoubt { since } if since == start() + LEASE);
+    assert_matches!(outcome(&never, &request(), start() + LEASE - TICK).1, ClaimOutcome::InProgress { .. });
 }
 
 #[test]
@@ -341,7 +344,7 @@ fn resolve_acts_once_on_what_was_seen_in_doubt() {
         StoreErrorKind::ClaimLost
     );
     let resumed = wrote(&seen, &Command::Resolve(&seen, &resume, KEEP, fresh), stale);
-    assert!(matches!(outcome(&resumed, &request(), stale), (Some(_), ClaimOutcome::Claimed(_))));
+    assert_matches!(outcome(&resumed, &request(), stale), (Some(_), ClaimOutcome::Claimed(_)));
     let unsendable = Decision::Complete(answer("a").header("location", "a\r\nb"));
     assert_eq!(
         refused(Some(&seen), &Command::Resolve(&seen, &unsendable, KEEP, fresh), stale),

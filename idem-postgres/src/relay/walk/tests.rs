@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 
 const NOW: i64 = 1_000;
@@ -59,29 +61,29 @@ fn a_window_doubles_after_a_quick_claim_and_shrinks_after_a_timeout() {
 #[test]
 fn only_a_walk_that_has_skipped_nothing_finds_that_there_is_no_backlog() {
     let at_the_present = |walk: Walk| walk.step(claimed(walk, Window::up_to_now(walk.after, NOW), None));
-    assert!(matches!(at_the_present(walk(None)), Next::EndWithoutBacklog(_)));
-    assert!(matches!(at_the_present(walk(Some(50))), Next::End(Some(_))));
+    assert_matches!(at_the_present(walk(None)), Next::EndWithoutBacklog(_));
+    assert_matches!(at_the_present(walk(Some(50))), Next::End(Some(_)));
 
     let first = walk(None);
     let window = Window::up_to_message(first.after, message(50, 7));
     let second = continued(first.step(claimed(first, window, None)));
-    assert!(matches!(at_the_present(second), Next::End(Some(Walked { passed: 400, began_at: NOW, .. }))));
+    assert_matches!(at_the_present(second), Next::End(Some(Walked { passed: 400, began_at: NOW, .. })));
 }
 
 #[test]
 fn a_walk_ends_with_a_new_message_or_with_any_message_after_a_minute() {
     let walk = walk(Some(50));
     let window = Window::up_to_now(walk.after, NOW + 10);
-    assert!(matches!(walk.step(claimed(walk, window, Some(NOW))), Next::End(_)));
+    assert_matches!(walk.step(claimed(walk, window, Some(NOW))), Next::End(_));
 
     let old_message = claimed(walk, window, Some(NOW - 1));
     assert_eq!(continued(walk.step(old_message)).known_window(), None);
-    assert!(matches!(walk.step(Claimed { ended: walk.began + MAX_AGE, ..old_message }), Next::End(_)));
+    assert_matches!(walk.step(Claimed { ended: walk.began + MAX_AGE, ..old_message }), Next::End(_));
 }
 
 #[test]
 fn a_walk_that_has_left_keys_out_leaves_no_watermark() {
     let mut walk = walk(Some(50));
     walk.note_left_out_keys();
-    assert!(matches!(walk.step(claimed(walk, Window::up_to_now(walk.after, NOW), None)), Next::End(None)));
+    assert_matches!(walk.step(claimed(walk, Window::up_to_now(walk.after, NOW), None)), Next::End(None));
 }

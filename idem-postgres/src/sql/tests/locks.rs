@@ -1,6 +1,6 @@
 //! Which calls wait for a locked row, for how long, and what they judge after the wait.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use crate::Settings;
 use idem_core::{
@@ -46,7 +46,7 @@ pub(super) async fn writes_behind_a_lock_are_not_done_and_reads_do_not_wait() {
     assert_eq!(kind(store.complete(&claim, &answer(), RETENTION).await), StoreErrorKind::Unavailable);
     assert_eq!(kind(store.release(&claim, RETENTION).await), StoreErrorKind::Unavailable);
     assert_eq!(kind(store.claim(&request).await), StoreErrorKind::Unavailable, "its own: may have ended");
-    assert!(matches!(store.claim(&asks(&key)).await, Ok(ClaimOutcome::InProgress { .. })), "a duplicate");
+    assert_matches!(store.claim(&asks(&key)).await, Ok(ClaimOutcome::InProgress { .. }), "a duplicate");
     assert_eq!(rig.record(&key).await, before);
     assert_eq!(store.sweep(9).await.ok(), Some(0));
     lock.rollback().await.unwrap();
@@ -54,13 +54,13 @@ pub(super) async fn writes_behind_a_lock_are_not_done_and_reads_do_not_wait() {
     rig.elapse(LEASE).await;
     let lock = holds(&rig, FENCE).await;
     let waited = store.claim(&asks(&key)).await;
-    assert!(matches!(waited, Ok(ClaimOutcome::InProgress { .. })), "its owner is at work: {waited:?}");
+    assert_matches!(waited, Ok(ClaimOutcome::InProgress { .. }), "its owner is at work: {waited:?}");
     lock.rollback().await.unwrap();
     let taken = claimed(store.claim(&asks(&key)).await);
     store.complete(&taken, &answer(), RETENTION).await.unwrap();
 
     let lock = holds(&rig, FENCE).await;
-    assert!(matches!(store.claim(&asks(&key)).await, Ok(ClaimOutcome::Completed(_))), "a replay");
+    assert_matches!(store.claim(&asks(&key)).await, Ok(ClaimOutcome::Completed(_)), "a replay");
     lock.rollback().await.unwrap();
     rig.elapse(RETENTION + LEASE).await;
     let lock = holds(&rig, FENCE).await;
@@ -109,7 +109,7 @@ pub(super) async fn a_claim_behind_an_uncommitted_insert_is_not_done() {
     assert_eq!(kind(rig.store.claim(&asks(&id("k"))).await), StoreErrorKind::Unavailable);
     other.commit().await.unwrap();
     let outcome = rig.store.claim(&asks(&id("k"))).await;
-    assert!(matches!(outcome, Ok(ClaimOutcome::InProgress { .. })), "{outcome:?}");
+    assert_matches!(outcome, Ok(ClaimOutcome::InProgress { .. }));
 
     // If the insert is rolled back, the waiting claim gets the key with its whole lease.
     let rig = patient().await;
@@ -137,7 +137,7 @@ pub(super) async fn a_claim_that_waited_behind_a_renewal_takes_nothing_over() {
     };
     let request = asks(&id("k"));
     let (outcome, ()) = tokio::join!(rig.store.claim(&request), commit);
-    assert!(matches!(outcome, Ok(ClaimOutcome::InProgress { .. })), "{outcome:?}");
+    assert_matches!(outcome, Ok(ClaimOutcome::InProgress { .. }));
     assert_eq!(rig.record(&id("k")).await.unwrap().fence(), claim.fence());
 }
 
@@ -190,10 +190,7 @@ pub(super) async fn a_claim_whose_insert_was_blocked_still_gets_the_stored_answe
     rig.store.complete(&claim, &answer(), RETENTION).await.unwrap();
     let delete = holds(&rig, "DELETE FROM idempotency_key").await;
     let outcome = rig.store.claim(&asks(&id("k"))).await;
-    assert!(
-        matches!(outcome, Ok(ClaimOutcome::Completed(_))),
-        "a stored response needs no write: {outcome:?}"
-    );
+    assert_matches!(outcome, Ok(ClaimOutcome::Completed(_)), "a stored response needs no write: {outcome:?}");
     delete.rollback().await.unwrap();
     rig.elapse(RETENTION + LEASE).await;
     let delete = holds(&rig, "DELETE FROM idempotency_key").await;
@@ -223,7 +220,7 @@ pub(super) async fn one_of_the_takeovers_that_wait_for_a_lock_wins() {
     let winner = claimed(winner);
     assert_eq!((winner.fence().token, winner.checkpoint()), (2, 2));
     assert_eq!(winner.point().map(|point| point.name().to_owned()).as_deref(), Some("later"));
-    assert!(matches!(loser, Ok(ClaimOutcome::InProgress { .. })), "{loser:?}");
+    assert_matches!(loser, Ok(ClaimOutcome::InProgress { .. }));
 }
 
 #[tokio::test]

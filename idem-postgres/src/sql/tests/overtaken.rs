@@ -1,5 +1,7 @@
 //! Second statements of a claim, a decision and an end, which arrive after the row has changed.
 
+use std::assert_matches;
+
 use idem_core::{
     KeyStore,
     admin::{Admin, Decision},
@@ -42,7 +44,7 @@ pub(super) async fn a_takeover_that_waited_behind_a_mark_does_not_run() {
     rig.elapse(LEASE).await;
     let outcome =
         behind(&rig, &asks(&id("k")), "UPDATE idempotency_key SET repeat_until = '-infinity'").await;
-    assert!(matches!(outcome, ClaimOutcome::InDoubt { .. }), "{outcome:?}");
+    assert_matches!(outcome, ClaimOutcome::InDoubt { .. });
 }
 
 #[tokio::test]
@@ -52,7 +54,7 @@ pub(super) async fn a_takeover_that_waited_behind_a_renewal_takes_nothing() {
     rig.elapse(LEASE).await;
     let renewal = "UPDATE idempotency_key SET lease_until = clock_timestamp() + interval '1 minute'";
     let outcome = behind(&rig, &asks(&id("k")), renewal).await;
-    assert!(matches!(outcome, ClaimOutcome::InProgress { .. }), "{outcome:?}");
+    assert_matches!(outcome, ClaimOutcome::InProgress { .. });
     assert_eq!(rig.record(&id("k")).await.unwrap().fence(), claim.fence());
 }
 
@@ -84,7 +86,7 @@ pub(super) async fn a_wipe_that_waited_behind_another_leaves_it_alone() {
     rig.store.complete(&claim, &answer(), RETENTION).await.unwrap();
     rig.elapse(LEASE + RETENTION).await;
     let outcome = behind(&rig, &asks(&id("k")), ANOTHER).await;
-    assert!(matches!(outcome, ClaimOutcome::InProgress { .. }), "{outcome:?}");
+    assert_matches!(outcome, ClaimOutcome::InProgress { .. });
 }
 
 /// This happens when the server's clock is set back.
@@ -96,7 +98,7 @@ pub(super) async fn a_wipe_judges_the_expiry_again() {
     rig.elapse(LEASE + RETENTION).await;
     let back = "UPDATE idempotency_key SET expires_at = expires_at + interval '2 hours'";
     let outcome = behind(&rig, &asks(&id("k")), back).await;
-    assert!(matches!(outcome, ClaimOutcome::Completed(_)), "{outcome:?}");
+    assert_matches!(outcome, ClaimOutcome::Completed(_));
 }
 
 #[tokio::test]

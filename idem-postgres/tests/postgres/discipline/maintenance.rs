@@ -1,6 +1,7 @@
 //! Ordinary maintenance of the server, and unusual settings.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -38,7 +39,7 @@ async fn a_claim_that_meets_an_index_under_construction_is_sent_again() {
          CREATE TRIGGER collide BEFORE INSERT ON idempotency_key FOR EACH ROW EXECUTE FUNCTION collide()",
     )
     .await;
-    assert!(matches!(rig.store.claim(&asks(&id("k"))).await, Ok(ClaimOutcome::Claimed(_))));
+    assert_matches!(rig.store.claim(&asks(&id("k"))).await, Ok(ClaimOutcome::Claimed(_)));
     let status = rig.store.cancel_key(&id("cancelled"), Duration::from_hours(1)).await.unwrap();
     assert_eq!(status, idem_core::KeyStatus::Cancelled);
 }

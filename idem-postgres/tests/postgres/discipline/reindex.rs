@@ -1,7 +1,7 @@
 //! At the end of a `REINDEX CONCURRENTLY`, the new index has the plain name, while a running `ON CONFLICT`
 //! still covers only the old one. A trigger stands for a duplicate at that moment.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::{
     KeyStatus, KeyStore as _,
@@ -64,7 +64,7 @@ async fn a_lasting_unique_violation_is_invalid_after_a_bounded_number_of_tries()
     assert_eq!(rig.count(WRITES).await, 16);
     assert_eq!(kind(rig.store.claim(&asks(&id("k"))).await), StoreErrorKind::Invalid);
     // A batch may have come before the single statement.
-    assert!(matches!(rig.count(WRITES).await, 32 | 33));
+    assert_matches!(rig.count(WRITES).await, 32 | 33);
 }
 
 #[tokio::test]

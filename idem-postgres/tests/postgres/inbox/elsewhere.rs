@@ -1,6 +1,7 @@
 //! A consumer whose effect is outside the database. The event's id is the key of an operation.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -42,10 +43,10 @@ async fn an_effect_elsewhere_happens_once_with_the_events_id_as_the_key() {
     let rig = Rig::new().await;
     let (engine, payouts) = (Engine::new(rig.store.clone()), Arc::default());
     let crashed = consume(&engine, &payouts, "paid-1", true).await;
-    assert!(matches!(crashed, Err(RunError::Work(_))), "{crashed:?}");
+    assert_matches!(crashed, Err(RunError::Work(_)));
     let first = consume(&engine, &payouts, "paid-1", false).await;
-    assert!(matches!(first, Ok(Answer::Executed(_))), "{first:?}");
+    assert_matches!(first, Ok(Answer::Executed(_)));
     let again = consume(&engine, &payouts, "paid-1", false).await;
-    assert!(matches!(again, Ok(Answer::Replayed(_))), "{again:?}");
+    assert_matches!(again, Ok(Answer::Replayed(_)));
     assert_eq!(payouts.load(Ordering::SeqCst), 1);
 }

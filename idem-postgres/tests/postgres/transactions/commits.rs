@@ -1,6 +1,6 @@
 //! Commits that are refused, lost, late or not answered.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::{
     engine::{Answer, RunError},
@@ -58,7 +58,7 @@ async fn a_refused_commit_leaves_nothing() {
     let ran = shop.order().await;
     assert_eq!(told(&ran), Some(ErrorKind::RolledBack), "{ran:?}");
     assert_eq!(shop.orders().await, 0);
-    assert!(matches!(shop.rig.record(&key()).await.expect("a record").state, State::Failed { .. }));
+    assert_matches!(shop.rig.record(&key()).await.expect("a record").state, State::Failed { .. });
     shop.rig.sql("INSERT INTO item VALUES ('book')").await;
     assert!(executed(&shop.order().await));
 }
@@ -120,10 +120,7 @@ async fn an_unconfirmed_commit_is_unknown_to_its_caller_and_known_to_a_retry() {
         let (ran, ()) =
             tokio::join!(shop.engine.run(key(), print(1), &hasty, work), meanwhile.happens(fails));
         strike.struck().await;
-        assert!(
-            matches!(&ran, Err(RunError::Engine(error)) if error.kind() == ErrorKind::Unknown),
-            "{ran:?}"
-        );
+        assert_matches!(&ran, Err(RunError::Engine(error)) if error.kind() == ErrorKind::Unknown);
         shop.rig.elapse(LEASE).await;
         let again = shop.order_elsewhere().await;
         assert!(if committed { replayed(&again) } else { executed(&again) }, "{fault:?}: {again:?}");

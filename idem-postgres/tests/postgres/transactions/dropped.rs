@@ -1,6 +1,6 @@
 //! Transactions that the handler does not complete: it returns, drops them, or leaves a savepoint open.
 
-use std::{future::Future as _, pin::pin, sync::Arc, task::Poll};
+use std::{assert_matches, future::Future as _, pin::pin, sync::Arc, task::Poll};
 
 use idem_core::{StoredResponse, engine::Answer, error::ErrorKind};
 use idem_postgres::Settings;
@@ -128,7 +128,7 @@ async fn an_ignored_error_aborts_the_transaction() {
         assert_eq!(refused.as_ref().err().map(idem_core::Error::kind), Some(ErrorKind::RolledBack));
         Ok(StoredResponse::new(503, "later")?)
     });
-    assert!(matches!(ran.await, Ok(Answer::Unfinished)));
+    assert_matches!(ran.await, Ok(Answer::Unfinished));
     assert_eq!(shop.orders().await, 0);
     assert!(executed(&shop.order().await));
 }

@@ -1,5 +1,7 @@
 //! Which run may begin a transaction, and what other callers see while it is open.
 
+use std::assert_matches;
+
 use idem_core::{
     Policy,
     engine::{Answer, RunError},
@@ -39,7 +41,7 @@ async fn an_owner_that_pauses_in_a_transaction_does_not_wedge_the_key() {
         assert!(executed(&taken), "{taken:?}");
         go.send(()).expect("it waits");
     });
-    assert!(matches!(ran, Ok(Answer::InProgress { .. }) | Err(_)), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::InProgress { .. }) | Err(_));
     assert_eq!(shop.orders().await, 1);
 }
 
@@ -97,7 +99,7 @@ async fn a_store_that_does_not_have_the_record_refuses() {
             .expect("a store");
     another.migrate().await.expect("another table");
     let ran = shop.run(async move |_, op| order(another.begin(op).await?).await).await;
-    assert!(matches!(ran, Ok(Answer::InProgress { .. })), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::InProgress { .. }));
     assert_eq!(shop.orders().await, 0);
 }
 
@@ -182,7 +184,7 @@ async fn a_statement_that_fails_leaves_nothing_and_is_tried_again() {
             let strike = shop.strike(statement, fault);
             let ran = shop.order().await;
             strike.struck().await;
-            assert!(matches!(ran, Err(RunError::Work(_))), "{statement} {fault:?}: {ran:?}");
+            assert_matches!(ran, Err(RunError::Work(_)), "{statement} {fault:?}: {ran:?}");
             assert_eq!(shop.orders().await, 0, "{statement} {fault:?}");
             let again = shop.order().await;
             assert!(executed(&again), "{statement} {fault:?}: {again:?}");

@@ -1,8 +1,11 @@
 //! Steps are done once, with their result, however their transactions end.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    assert_matches,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use idem_core::{BoxError, Effect, StoredResponse, engine::RunError, error::ErrorKind};
@@ -37,7 +40,7 @@ async fn a_run_that_fails_after_each_step_in_turn_goes_on_behind_it() {
     let (shop, charges) = (Shop::new().await, Arc::new(AtomicUsize::new(0)));
     for fails_after in [1, 2, 3] {
         let ran = buy(&shop, &charges, fails_after).await;
-        assert!(matches!(ran, Err(RunError::Work(_))), "{ran:?}");
+        assert_matches!(ran, Err(RunError::Work(_)));
         assert_eq!(shop.orders().await, if fails_after < 3 { 1 } else { 2 });
     }
     assert!(executed(&buy(&shop, &charges, 0).await));
@@ -90,6 +93,6 @@ async fn a_run_that_is_replaced_during_its_step_commits_nothing() {
             assert!(executed(&buy(&shop, &charges, 0).await));
         })
     );
-    assert!(matches!(ran, Err(_) | Ok(idem_core::engine::Answer::InProgress { .. })), "{ran:?}");
+    assert_matches!(ran, Err(_) | Ok(idem_core::engine::Answer::InProgress { .. }));
     assert_eq!((shop.orders().await, charges.load(Ordering::SeqCst)), (3, 1));
 }

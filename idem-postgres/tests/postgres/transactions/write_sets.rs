@@ -1,6 +1,6 @@
 //! Write sets share a commit, and nothing else.
 
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use futures_util::future::join_all;
 use idem_core::{
@@ -94,7 +94,7 @@ async fn one_that_fails_or_has_lost_its_key_commits_nothing_and_its_neighbours_d
     let shop = busy().await;
     let overtaken = "UPDATE idempotency_key SET token = 2 WHERE key = $1";
     let ran = neighbours(crowd(&shop, TAKE, overtaken)).await.await.unwrap();
-    assert!(matches!(ran, Ok(Answer::InProgress { .. })), "{ran:?}");
+    assert_matches!(ran, Ok(Answer::InProgress { .. }));
     for (odd, before, kind) in [
         (TAKE, "UPDATE stock SET books = 0", ErrorKind::RolledBack),
         (TAKE, "DELETE FROM stock", ErrorKind::RolledBack),
@@ -124,7 +124,7 @@ async fn accounts_with_one_key_keep_their_own_responses_in_a_shared_transaction(
         assert!(executed(&ran), "{ran:?}");
         let replay = shop.store.claim(&asks(&id)).await.unwrap();
         let own = account.to_string();
-        assert!(matches!(&replay, ClaimOutcome::Completed(it) if *it.body() == own), "{replay:?}");
+        assert_matches!(&replay, ClaimOutcome::Completed(it) if *it.body() == own);
     };
     let shared = "SELECT count(*) - count(DISTINCT xmin::text) FROM idempotency_key";
     for round in 0..200 {

@@ -1,6 +1,6 @@
 //! Several owners of one key, and the answers for its duplicates.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use idem_conformance::{Call, Faulty};
 use idem_core::{
@@ -117,7 +117,7 @@ async fn a_decision_ends_a_hint_too() {
         .await
         .expect("it is decided");
     let outcome = ask(&cache, "key").await;
-    assert!(matches!(outcome, ClaimOutcome::Claimed(_)), "the key is free: {outcome:?}");
+    assert_matches!(outcome, ClaimOutcome::Claimed(_), "the key is free: {outcome:?}");
 }
 
 /// An end in a transaction is reported by `ended`, to every cache in front of the store.
@@ -133,7 +133,7 @@ async fn a_cache_behind_a_cache_hears_of_the_end() {
     store.release(&claim, LEASE).await.expect("it is released");
     outer.ended(&claim).await;
     let outcome = ask(&inner, "key").await;
-    assert!(matches!(outcome, ClaimOutcome::Claimed(_)), "the key is free: {outcome:?}");
+    assert_matches!(outcome, ClaimOutcome::Claimed(_), "the key is free: {outcome:?}");
 }
 
 /// A hint contains the time until which it counts, and Redis knows how long it lives. Both may be wrong.
@@ -141,7 +141,7 @@ async fn a_cache_behind_a_cache_hears_of_the_end() {
 async fn no_client_is_told_to_wait_for_a_year() {
     let server = Redis::own().await;
     let (cache, store) = behind(Hints::open(&server.url()).expect("a URL")).await;
-    assert!(matches!(ask(&cache, "key").await, ClaimOutcome::Claimed(_)));
+    assert_matches!(ask(&cache, "key").await, ClaimOutcome::Claimed(_));
     let mut redis = faults::connect(&server.url()).await;
     let names: Vec<String> = redis.keys("*").await.expect("names");
     let year = Duration::from_hours(24 * 365).as_millis();

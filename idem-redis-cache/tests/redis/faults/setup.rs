@@ -1,6 +1,6 @@
 //! A Redis that takes no hints, and one that two stores share.
 
-use std::{fs, time::Duration};
+use std::{assert_matches, fs, time::Duration};
 
 use idem_conformance::{Faulty, Harness as _, MemoryHarness, RedisHarness};
 use idem_core::{
@@ -132,5 +132,5 @@ async fn the_published_harness_ages_its_own_hints_only() {
     assert!(is_busy(&harness.second().await.claim(&request.again()).await.unwrap()));
     harness.elapse(LEASE / 2).await;
     assert_eq!(redis.keys("*").await.unwrap(), ["idem:foreign"]);
-    assert!(matches!(harness.store().claim(&request.again()).await, Ok(ClaimOutcome::Claimed(_))));
+    assert_matches!(harness.store().claim(&request.again()).await, Ok(ClaimOutcome::Claimed(_)));
 }

@@ -1,6 +1,6 @@
 //! Hints that contradict the record.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use idem_conformance::Faulty;
 use idem_core::{
@@ -34,7 +34,7 @@ async fn a_claim_that_was_sent_again_leaves_no_hint() {
     let server = Redis::own().await;
     let cache = cache(&server, Duration::from_secs(1), &ManualClock::new()).await;
     let mine = request(Duration::from_mins(10));
-    assert!(matches!(cache.claim(&mine).await, Ok(ClaimOutcome::Claimed(_))));
+    assert_matches!(cache.claim(&mine).await, Ok(ClaimOutcome::Claimed(_)));
     let again = cache.claim(&mine).await.expect("an answer");
     let ClaimOutcome::Claimed(claim) = again else { panic!("it is mine: {again:?}") };
     assert_eq!(claim.origin(), Origin::Reissued);
@@ -50,7 +50,7 @@ async fn a_clock_that_is_set_back_blocks_no_key() {
     let server = Redis::own().await;
     let clock = ManualClock::new();
     let cache = cache(&server, Duration::ZERO, &clock).await;
-    assert!(matches!(cache.claim(&request(LEASE)).await, Ok(ClaimOutcome::Claimed(_))));
+    assert_matches!(cache.claim(&request(LEASE)).await, Ok(ClaimOutcome::Claimed(_)));
 
     let mut redis = faults::connect(&server.url()).await;
     let names: Vec<String> = redis.keys("*").await.expect("names");
@@ -58,10 +58,7 @@ async fn a_clock_that_is_set_back_blocks_no_key() {
     clock.advance(LEASE);
     faults::age(&server.url(), "idem", LEASE).await;
     let outcome = cache.claim(&request(LEASE)).await.expect("an answer");
-    assert!(
-        matches!(&outcome, ClaimOutcome::Claimed(claim) if claim.origin() == Origin::TakenOver),
-        "its owner is dead, and the lease is over: {outcome:?}"
-    );
+    assert_matches!(&outcome, ClaimOutcome::Claimed(claim) if claim.origin() == Origin::TakenOver, "its owner is dead, and the lease is over: {outcome:?}");
 }
 
 /// The database was restored from a backup: the record is gone, but its hint is still there.
@@ -71,12 +68,12 @@ async fn a_hint_without_a_record_blocks_no_claim() {
     let clock = ManualClock::new();
     let lease = Duration::from_mins(10);
     let lost = cache(&server, Duration::ZERO, &clock).await;
-    assert!(matches!(lost.claim(&request(lease)).await, Ok(ClaimOutcome::Claimed(_))));
+    assert_matches!(lost.claim(&request(lease)).await, Ok(ClaimOutcome::Claimed(_)));
     let restored = cache(&server, Duration::ZERO, &clock).await;
     faults::age(&server.url(), "idem", Duration::from_secs(1)).await;
     let outcome = restored.claim(&request(lease)).await.expect("an answer");
     let ClaimOutcome::Claimed(claim) = outcome else { panic!("it has no owner: {outcome:?}") };
     assert_eq!(claim.origin(), Origin::New);
     let outcome = restored.claim(&request(lease)).await.expect("an answer");
-    assert!(matches!(outcome, ClaimOutcome::InProgress { .. }), "its owner is running: {outcome:?}");
+    assert_matches!(outcome, ClaimOutcome::InProgress { .. }, "its owner is running: {outcome:?}");
 }

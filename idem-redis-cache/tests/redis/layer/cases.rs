@@ -1,6 +1,6 @@
 //! The rules for a cache, with any fault of Redis. The cases do not depend on the format of a hint.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem_core::store::{ClaimOutcome, Origin};
 use idem_test_support::Redis;
@@ -77,7 +77,7 @@ pub(crate) async fn names_do_not_meet(bench: &Bench) {
     let _claim = take(&cache, &id("a", "b:c")).await;
     for (scope, key) in [("a:b", "c"), ("a", "b"), ("a", "B:C"), ("ab", ":c"), ("b", "b:c"), ("a", "b:c ")] {
         let outcome = ask(&cache, &id(scope, key)).await;
-        assert!(matches!(outcome, ClaimOutcome::Claimed(_)), "{scope:?} {key:?}: {outcome:?}");
+        assert_matches!(outcome, ClaimOutcome::Claimed(_), "{scope:?} {key:?}: {outcome:?}");
     }
 }
 
@@ -86,20 +86,17 @@ pub(crate) async fn mismatch_beats_busy(bench: &Bench) {
     let (cache, id) = (bench.cache().await, id("tenant", "key"));
     let _running = bench.take_and_find(&cache, &id).await;
     let outcome = cache.claim(&request(&id, "pay 99")).await;
-    assert!(matches!(outcome, Ok(ClaimOutcome::Mismatch)), "{outcome:?}");
+    assert_matches!(outcome, Ok(ClaimOutcome::Mismatch));
 }
 
 /// If the answer to a claim was lost, the owner sends the claim again and gets the key.
 pub(crate) async fn owner_is_not_told_to_wait(bench: &Bench) {
     let (cache, id) = (bench.cache().await, id("tenant", "key"));
     let mine = request(&id, "pay 10");
-    assert!(matches!(cache.claim(&mine).await, Ok(ClaimOutcome::Claimed(_))));
+    assert_matches!(cache.claim(&mine).await, Ok(ClaimOutcome::Claimed(_)));
     cache.ended(&unused_claim()).await;
     let again = cache.claim(&mine).await;
-    assert!(
-        matches!(&again, Ok(ClaimOutcome::Claimed(claim)) if claim.origin() == Origin::Reissued),
-        "{again:?}"
-    );
+    assert_matches!(&again, Ok(ClaimOutcome::Claimed(claim)) if claim.origin() == Origin::Reissued);
 }
 
 /// After an operation has ended, every connection can read its answer.

@@ -1,5 +1,7 @@
 //! Two processes take charges, and meanwhile add columns to the tables of their handlers.
 
+use std::assert_matches;
+
 use futures_util::{StreamExt as _, stream};
 use idem_core::{
     BoxError, Effect, Engine, Fingerprint, Operation, Policy,
@@ -48,7 +50,7 @@ async fn serve(store: SqliteStore, process: &str) {
         let policy = Policy::default().settle_within(LIMIT);
         let ran = engine.run(id, Fingerprint::of("test").finish(), &policy, move |op| charge(store, op, key));
         let ran = ran.await;
-        assert!(matches!(&ran, Ok(Answer::Executed(response)) if response.status() == 201), "{ran:?}");
+        assert_matches!(&ran, Ok(Answer::Executed(response)) if response.status() == 201);
     };
     stream::iter(0..CHARGES).for_each_concurrent(8, request).await;
 }

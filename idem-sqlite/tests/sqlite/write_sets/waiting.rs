@@ -3,6 +3,7 @@
 //! A `Member` is a write set that is ready for its commit, together with its run.
 
 use std::{
+    assert_matches,
     sync::{Mutex, mpsc},
     time::Duration,
 };
@@ -123,5 +124,5 @@ async fn a_group_goes_on_while_a_duplicate_waits_for_it() {
     let (end, renewed, duplicate) = timeout(LIMIT, Box::pin(all)).await.expect("the store is frozen");
     assert_eq!(end, Ok(()));
     renewed.unwrap();
-    assert!(matches!(duplicate, Ok(ClaimOutcome::InProgress { .. })), "{duplicate:?}");
+    assert_matches!(duplicate, Ok(ClaimOutcome::InProgress { .. }));
 }

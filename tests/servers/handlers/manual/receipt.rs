@@ -1,6 +1,6 @@
 //! The README's server, with a queued job that mails a receipt.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use axum::{Json, Router, extract::State, http::StatusCode};
 use idem::{
@@ -72,7 +72,7 @@ async fn a_receipt_is_sent_wherever_its_job_fails() {
         let mail = install(trial.provider("mail").without_keys().allow_repeats());
         let running = trial.start(wire(trial).1);
         trial.run(|| running.job(RECEIPT).run("ch_1", "ch_1".to_owned())).await?;
-        assert!(matches!(mail.ledger().len(), 1 | 2), "{:?}", mail.ledger());
+        assert_matches!(mail.ledger().len(), 1 | 2, "{:?}", mail.ledger());
         Ok(())
     })
     .await;

@@ -1,7 +1,7 @@
 //! A route without idem, whose SQLite file the store shares. `.ci/docs` checks that docs/guides/existing.md
 //! quotes this file.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use idem::{prelude::*, sqlite::Settings};
 use sqlx::{Sqlite, SqlitePool, Transaction};
@@ -76,7 +76,7 @@ async fn the_begin_of_the_guide_keeps_its_booking() -> Checked {
     let meanwhile = write_a_key(&impatient).await;
     book(tx).await?;
     assert_eq!(wallet.balance().await?, 0);
-    assert!(matches!(meanwhile, Err(JobError::Retry(_))), "{meanwhile:?}");
+    assert_matches!(meanwhile, Err(JobError::Retry(_)));
     Ok(write_a_key(&store).await?)
 }
 

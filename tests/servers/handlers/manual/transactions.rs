@@ -98,6 +98,8 @@ mod readme {
 }
 
 mod readme_on_postgres {
+    use std::assert_matches;
+
     use super::{PostgresStore as SqliteStore, *};
 
     handlers_of!("readme");
@@ -127,7 +129,7 @@ mod readme_on_postgres {
             *request.uri_mut() = "/charges".parse()?;
             trial.send_and_leave(&router, &request).await;
             let books = (bank.ledger().len(), number(&store, "SELECT count(*) FROM orders").await);
-            assert!(matches!(books, (0, 0) | (1, 1)), "{books:?}");
+            assert_matches!(books, (0, 0) | (1, 1));
             // A reader's retries have to meet the keys that an earlier README has stored.
             assert_eq!(number(&store, "SELECT count(*) FROM idempotency_key WHERE scope <> '42'").await, 0);
             Ok(())

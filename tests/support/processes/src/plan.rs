@@ -1,7 +1,7 @@
 //! The faults that a test plans.
 
 use std::{
-    fmt,
+    assert_matches, fmt,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -83,7 +83,7 @@ impl Planned {
         let mut progress = self.progress.subscribe();
         let waiting = async move { timeout(STRUCK_WITHIN, progress.wait_for(done)).await.is_ok() };
         let came_true = self.runtime.spawn(waiting).await;
-        assert!(matches!(came_true, Ok(true)), "{otherwise} within {STRUCK_WITHIN:?}");
+        assert_matches!(came_true, Ok(true), "{otherwise} within {STRUCK_WITHIN:?}");
     }
 
     pub(crate) fn strike(&self) {

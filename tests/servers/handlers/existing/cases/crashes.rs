@@ -1,6 +1,6 @@
 //! `crash_test` for each route, and real kills of a process.
 
-use std::{env, path::Path, process::Stdio, sync::Arc, time::SystemTime};
+use std::{assert_matches, env, path::Path, process::Stdio, sync::Arc, time::SystemTime};
 
 use async_trait::async_trait;
 use axum::Router;
@@ -84,7 +84,7 @@ async fn a_checkout_whose_client_leaves_does_everything_or_nothing() {
         trial.send_and_leave(&router, &checkout()).await;
         let receipts = trial.run_queued().await.len();
         let books = (bank.ledger().len(), tables.orders().await, receipts, tables.units().await);
-        assert!(matches!(books, (1, 1, 1, 0) | (0, 0, 0, 1)), "{books:?}");
+        assert_matches!(books, (1, 1, 1, 0) | (0, 0, 0, 1));
         Ok(())
     })
     .await;

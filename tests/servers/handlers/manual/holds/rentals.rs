@@ -1,6 +1,6 @@
 //! The route that captures a hold, beside the job that releases it and a second capture.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{assert_matches, collections::BTreeSet, time::Duration};
 
 use axum::{Router, routing::post};
 use idem::{
@@ -63,7 +63,7 @@ async fn of_two_captures_at_once_only_one_calls_the_provider() {
         app.clone().oneshot(request).await.unwrap().status().as_u16()
     };
     let statuses = tokio::join!(send("desk-1"), send("desk-2"));
-    assert!(matches!(statuses, (503, 409) | (409, 503)), "{statuses:?}");
+    assert_matches!(statuses, (503, 409) | (409, 503));
     assert_eq!(CAPTURES.take().len(), 1);
 }
 
