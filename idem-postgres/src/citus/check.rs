@@ -4,9 +4,9 @@
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::Connection as _;
 
-use super::{ON_WORKER, layout::Layout};
+use super::layout::Layout;
 use crate::{
-    PostgresStore,
+    PostgresStore, Warning,
     connection::{Columns, Kind},
 };
 
@@ -39,8 +39,9 @@ SELECT ARRAY(
     WHERE nspname = $3 AND proname IN ($4 || '_clock', $4 || '_wait', $4 || '_lock')
       AND NOT has_function_privilege(p.oid, 'EXECUTE')) AS grants";
 
-const SHARD_MOVES: &str = "this server is a worker node of Citus, which can lose committed writes while a shard moves: \
-    connect to the coordinator, or follow the rules of Settings::accept_citus_worker and call it";
+const OWN_TABLES: &str = "this server is a worker node of Citus, and has tables of its own, whose keys no other node knows: \
+    stop all processes, and dump the tables before you drop them. Then run `idem migrate --distribute` on the coordinator, \
+    and restore their rows there";
 
 /// Returns why the store must not be used, if there is a reason. `is_distributed` says whether Citus has
 /// at least one of its tables.
@@ -50,7 +51,7 @@ pub(crate) async fn refusal(
 ) -> Result<Option<String>, StoreError> {
     let is_worker = store.connections.citus().is_worker();
     if !is_distributed {
-        return Ok(is_worker.then(|| ON_WORKER.to_owned()));
+        return Ok(is_worker.then(|| OWN_TABLES.to_owned()));
     }
     if let Some(reason) = store.lacks_citus(Kind::Check).await? {
         return Ok(Some(reason));
@@ -67,7 +68,7 @@ pub(crate) async fn refusal(
         )));
     }
     if is_worker && !settings.accepts_citus_worker && !settings.is_for_command {
-        return Ok(Some(SHARD_MOVES.to_owned()));
+        return Ok(Some(Warning::CitusWorker.to_string()));
     }
     if store.connections.citus().distribution() != Some(by) {
         // The store learns of the distribution from a new connection.

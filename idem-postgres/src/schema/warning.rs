@@ -52,6 +52,10 @@ pub enum Warning {
     /// A logical subscription writes these tables. A relay or a worker here runs the jobs and operations of
     /// the source a second time. Start them only after the source has stopped, and drop the subscription.
     Subscribed,
+    /// The server is a worker node of Citus, which can lose committed writes while a shard moves. Only the command
+    /// reports this as a warning. A service needs
+    /// [`Settings::accept_citus_worker`](crate::Settings::accept_citus_worker) to start.
+    CitusWorker,
 }
 
 /// Says what is wrong, and what to do.
@@ -98,6 +102,10 @@ impl fmt::Display for Warning {
             Self::IsolationLowered => {
                 "the default isolation level is higher, but `begin` and `step` use READ COMMITTED; protect what they \
                  read with a conditional UPDATE, or with SELECT ... FOR UPDATE"
+            }
+            Self::CitusWorker => {
+                "this server is a worker node of Citus, which can lose committed writes while a shard moves: connect \
+                 to the coordinator, or follow the rules of Settings::accept_citus_worker and call it"
             }
             Self::Subscribed => {
                 "a logical subscription writes these tables; start no process here until it has ended, or jobs and \
