@@ -100,8 +100,11 @@ impl fmt::Display for Badge {
 mod tests {
     #[test]
     fn the_manual_explains_each_state_in_the_same_words() {
-        // A packed crate has no manual.
-        let Ok(guide) = std::fs::read_to_string("../docs/guides/console.md") else { return };
+        // Only a packed crate has this file, and it has no manual.
+        if std::fs::exists("Cargo.toml.orig").unwrap() {
+            return;
+        }
+        let guide = std::fs::read_to_string("../docs/guides/console.md").unwrap();
         for (state, meaning) in super::MEANINGS {
             assert!(guide.contains(&format!("| {state} | {meaning} |")), "{state}");
         }
