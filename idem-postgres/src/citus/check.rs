@@ -6,7 +6,7 @@ use sqlx::Connection as _;
 
 use super::layout::Layout;
 use crate::{
-    PostgresStore, Warning,
+    PostgresStore,
     connection::{Columns, Kind},
 };
 
@@ -49,9 +49,8 @@ pub(crate) async fn refusal(
     store: &PostgresStore,
     is_distributed: bool,
 ) -> Result<Option<String>, StoreError> {
-    let is_worker = store.connections.citus().is_worker();
     if !is_distributed {
-        return Ok(is_worker.then(|| OWN_TABLES.to_owned()));
+        return Ok(store.connections.citus().is_worker().then(|| OWN_TABLES.to_owned()));
     }
     if let Some(reason) = store.lacks_citus(Kind::Check).await? {
         return Ok(Some(reason));
@@ -66,9 +65,6 @@ pub(crate) async fn refusal(
         return Ok(Some(format!(
             "Citus has a part of the store, but not {missing}: run `idem migrate --distribute {by}` on the coordinator"
         )));
-    }
-    if is_worker && !settings.accepts_citus_worker && !settings.is_for_command {
-        return Ok(Some(Warning::CitusWorker.to_string()));
     }
     if store.connections.citus().distribution() != Some(by) {
         // The store learns of the distribution from a new connection.
