@@ -90,6 +90,8 @@ async fn exit_codes_and_json_fields_stay() {
         for command in ["migrate"].into_iter().chain(COMMANDS) {
             run(command, command);
         }
+        // Each release records more operations, which push those of earlier ones off the first page.
+        run("list", "list --limit 1000");
         for (command, key, decision) in [
             ("settle", "order-in-doubt", "--happened mail=\"found\""),
             ("settle", "order-window-over", "--not-done charge"),
