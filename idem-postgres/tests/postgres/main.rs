@@ -37,6 +37,7 @@ mod syncs;
 mod table;
 mod tenants;
 mod transactions;
+mod unchecked;
 
 use idem_postgres::{PostgresStore, Settings};
 use sqlx::PgPool;
