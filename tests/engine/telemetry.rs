@@ -120,6 +120,29 @@ fn claims_are_counted_by_outcome() {
 }
 
 #[test]
+fn each_replay_is_counted_also_if_it_shares_or_needs_no_claim() {
+    let metrics = counted(async |rig| {
+        let waits = || resumable().wait(LEASE);
+        let slow = async |op| {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            pay(op).await
+        };
+        let duplicates = futures_util::future::join_all((0..5).map(|_| rig.run(waits(), slow))).await;
+        assert_eq!(duplicates.iter().filter(|it| matches!(it, Ok(Answer::Replayed(_)))).count(), 4);
+
+        let (full, policy) = (rig.other().max_running(1), resumable().policy);
+        let other_key = KeyId::new(id().scope().clone(), "other".parse().expect("valid"));
+        let replay = async {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            full.run(id(), same(), &policy, pay).await
+        };
+        let (_, replayed) = tokio::join!(full.run(other_key, same(), &policy, slow), replay);
+        assert_matches!(replayed, Ok(Answer::Replayed(_)));
+    });
+    assert!((value(&metrics, "idem_replays_total") - 5.0).abs() < 0.1, "{metrics:?}");
+}
+
+#[test]
 fn stuck_records_are_gauged_with_their_age() {
     let metrics = counted(async |rig| {
         let left = rig.run::<_, _, StoredResponse>(at_most_once(), async |_| panic!("left")).await;
