@@ -5,6 +5,7 @@
 mod accounts;
 mod actix;
 mod club;
+mod deadlines;
 mod late_results;
 mod log;
 mod mistakes;

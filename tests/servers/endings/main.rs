@@ -2,6 +2,9 @@
 
 #![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
+mod bookings;
+mod deadlines;
+mod members;
 mod open_calls;
 mod refunds;
 mod refusals;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use idem::{
-    Effect, Operation, StoredResponse,
+    Effect, Operation, Reply, StoredResponse,
     admin::{self, Decided},
 };
 use idem_test_kit::{Mood, OperationTx as _, on_both, shop::KEYED};
@@ -21,6 +22,10 @@ on_both! {
     a_charge_is_booked_once_its_refusal_has_gone,
     an_old_refusal_after_a_charge_is_left_to_a_person,
     a_refusal_with_its_transaction_is_final,
+    a_429_for_complete_is_left_to_a_person,
+    a_redirect_of_the_worker_before_any_step_is_left_to_a_person,
+    an_old_redirect_after_a_charge_is_left_to_a_person,
+    a_commit_that_has_failed_is_repeated,
 }
 
 /// Looks into the wallet in its transaction, which it drops in order to refuse.
@@ -143,9 +148,9 @@ async fn a_refusal_that_has_skipped_a_step_stays_blocked<S: Store>() {
     shop.set_mood(Mood::HidesPayment);
     assert_eq!(shop.send().await, None);
     shop.set_mood(Mood::Pays);
-    shop.store.execute("ALTER TABLE wallet RENAME TO away").await;
+    shop.set_wallet_away(true).await;
     assert_eq!(shop.send().await, None, "the charge has its result, and no row");
-    shop.store.execute("ALTER TABLE away RENAME TO wallet").await;
+    shop.set_wallet_away(false).await;
 
     shop.set_refuses(true).await;
     assert_eq!((shop.send().await, &*shop.state().await), (None, "blocked"));
@@ -198,5 +203,60 @@ async fn a_refusal_with_its_transaction_is_final<S: Store>() {
         })
         .await;
         assert_eq!(shop.send().await, Some(402));
+    }
+}
+
+async fn a_429_for_complete_is_left_to_a_person<S: Store>() {
+    let shop = Shop::<S>::open(async |mut op, shop| {
+        shop.step(&mut op, "note attempt").await?;
+        if shop.refuses() {
+            let _: Reply = op.complete((StatusCode::TOO_MANY_REQUESTS, "your daily limit")).await?;
+            unreachable!("`complete` rejects that status");
+        }
+        shop.book(op, Through::Transaction, 201).await
+    })
+    .await;
+    assert_eq!((refuse_and_top_up(&shop).await, shop.debits().await), (None, 0));
+    assert_eq!(shop.state().await, "stopped");
+    shop.shows(&["429", "`idem retry` would carry the request out"]).await;
+}
+
+async fn a_redirect_of_the_worker_before_any_step_is_left_to_a_person<S: Store>() {
+    let shop = Shop::<S>::open(async |op, shop| debit_or_redirect(op, &shop).await).await;
+    shop.abandon().await;
+    shop.set_refuses(true).await;
+    shop.work().await;
+    shop.set_refuses(false).await;
+    shop.work_after(Duration::from_hours(20)).await;
+    assert_eq!((shop.state().await, shop.debits().await), ("stopped".to_owned(), 0));
+}
+
+async fn an_old_redirect_after_a_charge_is_left_to_a_person<S: Store>() {
+    let shop = Shop::<S>::open(async |mut op, shop| {
+        shop.call(&mut op, "charge", KEYED).await?;
+        debit_or_redirect(op, &shop).await
+    })
+    .await;
+    shop.set_refuses(true).await;
+    shop.send().await;
+    shop.work_after(Duration::from_hours(25)).await;
+    shop.set_refuses(false).await;
+    shop.work().await;
+    assert_eq!((shop.state().await, shop.debits().await), ("stopped".to_owned(), 0));
+}
+
+async fn a_commit_that_has_failed_is_repeated<S: Store>() {
+    for through in S::WAYS.iter().copied().filter(|it| *it != Through::Operation) {
+        let shop = Shop::<S>::open(async move |mut op, shop| {
+            shop.step(&mut op, "note attempt").await?;
+            shop.book(op, through, 201).await
+        })
+        .await;
+        shop.set_wallet_away(true).await;
+        assert_eq!(shop.send().await, None);
+        shop.work().await;
+        shop.set_wallet_away(false).await;
+        shop.work().await;
+        assert_eq!((shop.state().await, shop.debits().await), ("201".to_owned(), 1), "{through:?}");
     }
 }

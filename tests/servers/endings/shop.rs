@@ -14,15 +14,18 @@ use idem::{
     BoxError, Effect, Engine, Error, Fingerprint, KeyId, Operation, Policy, PostgresStore, Scope,
     SqliteStore, StoredResponse,
     admin::{Notes, Stuck},
-    engine::{Answer, Completed, Ending},
+    engine::{Answer, Completed, EffectName, Ending},
     outbox::Message,
     postgres::driver::TokioPostgres,
-    store::{Record, State, StoredRequest},
-    worker::{Handler, Worker},
+    store::{ClaimRequest, Record, State, StoredRequest},
+    worker::{Finding, Handler, Worker},
 };
 use idem_test_kit::{Bank, Execute as _, Mood, OperationTx as _, Place, TestStore};
 
 pub(crate) type Handled = Result<Ending, BoxError>;
+
+/// The call to the courier.
+pub(crate) const DELIVER: EffectName<bool> = EffectName::new("deliver");
 
 const BOOK: &str = "UPDATE wallet SET debits = debits + $1 WHERE is_funded = 1";
 
@@ -40,6 +43,8 @@ pub(crate) enum Through {
 pub(crate) trait Store: TestStore {
     const WAYS: &[Through];
 
+    async fn debit_in_step(&self, op: &mut Operation) -> Result<(), Error>;
+
     async fn write_set(&self, op: Operation, response: StoredResponse) -> Result<Completed, Error>;
 
     async fn other_driver(&self, url: &str, op: Operation, response: StoredResponse) -> Handled;
@@ -48,6 +53,10 @@ pub(crate) trait Store: TestStore {
 #[async_trait]
 impl Store for SqliteStore {
     const WAYS: &[Through] = &[Through::Operation, Through::Transaction, Through::WriteSet];
+
+    async fn debit_in_step(&self, op: &mut Operation) -> Result<(), Error> {
+        self.step(op, "debit", async |tx| Ok(tx.execute_with(BOOK, 1).await?)).await
+    }
 
     async fn write_set(&self, op: Operation, response: StoredResponse) -> Result<Completed, Error> {
         self.write_set(op).execute_one(sqlx::query(BOOK).bind(1_i64)).complete(response).await
@@ -62,6 +71,10 @@ impl Store for SqliteStore {
 impl Store for PostgresStore {
     const WAYS: &[Through] =
         &[Through::Operation, Through::Transaction, Through::WriteSet, Through::OtherDriver];
+
+    async fn debit_in_step(&self, op: &mut Operation) -> Result<(), Error> {
+        self.step(op, "debit", async |tx| Ok(tx.execute_with(BOOK, 1).await?)).await
+    }
 
     async fn write_set(&self, op: Operation, response: StoredResponse) -> Result<Completed, Error> {
         self.write_set(op).execute_one(sqlx::query(BOOK).bind(1_i64)).complete(response).await
@@ -85,6 +98,8 @@ type Work<S> = Arc<dyn Fn(Operation, Shop<S>) -> BoxFuture<'static, Handled> + S
 pub(crate) struct Shop<S> {
     pub(crate) store: S,
     pub(crate) bank: Bank,
+    /// It refuses each call. The worker finds of each call in doubt that it did not happen.
+    pub(crate) courier: Bank,
     /// Live data, by which a handler refuses.
     refuses: Arc<AtomicBool>,
     work: Work<S>,
@@ -102,7 +117,9 @@ impl<S: Store> Shop<S> {
         store.execute("CREATE TABLE wallet (debits bigint, is_funded bigint)").await;
         store.execute("INSERT INTO wallet VALUES (0, 1)").await;
         let work = Arc::new(move |op, shop| work.clone()(op, shop).boxed());
-        Self { store, bank: Bank::default(), refuses: Arc::default(), work, place: Arc::new(place) }
+        let courier = Bank::default();
+        courier.books().mood = Mood::Refuses;
+        Self { store, bank: Bank::default(), courier, refuses: Arc::default(), work, place: Arc::new(place) }
     }
 
     /// Calls the bank, which pays `name`.
@@ -138,6 +155,12 @@ impl<S: Store> Shop<S> {
         self.store.execute_with("UPDATE wallet SET is_funded = $1", i64::from(!refuses)).await;
     }
 
+    /// While the wallet is away, each debit fails.
+    pub(crate) async fn set_wallet_away(&self, is_away: bool) {
+        let (from, to) = if is_away { ("wallet", "away") } else { ("away", "wallet") };
+        self.store.execute(&format!("ALTER TABLE {from} RENAME TO {to}")).await;
+    }
+
     pub(crate) fn set_mood(&self, mood: Mood) {
         self.bank.books().mood = mood;
     }
@@ -153,13 +176,22 @@ impl<S: Store> Shop<S> {
         }
     }
 
+    /// Leaves the record of a request whose process was killed right after its claim.
+    pub(crate) async fn abandon(&self) {
+        let same = Fingerprint::of("order").finish();
+        let mut claim = ClaimRequest::new(id(), same, Policy::LEASE, Policy::RETENTION).unwrap();
+        claim.request = Some(StoredRequest::new("buy", "").unwrap());
+        drop(self.store.claim(&claim).await.unwrap());
+    }
+
     /// Lets a new worker make a pass after this time.
     pub(crate) async fn work_after(&self, time: Duration) {
         self.store.elapse(time).await;
         let (shop, engine) = (self.clone(), Engine::new(self.store.clone()));
         let handler =
             Handler::new(&engine, Policy::default(), Ok, move |op, _| (shop.work)(op, shop.clone()));
-        Worker::new(&self.store).finish("buy", handler).pass().await.unwrap();
+        let worker = Worker::new(&self.store).finish("buy", handler);
+        worker.reconcile(DELIVER, async |_| Ok(Finding::DidNotHappen)).pass().await.unwrap();
     }
 
     pub(crate) async fn work(&self) {

@@ -6,6 +6,7 @@ mod backlog;
 mod delays;
 mod fakes;
 mod kills;
+mod limits;
 mod rules;
 mod schedule;
 mod tries;

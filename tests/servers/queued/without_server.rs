@@ -5,6 +5,7 @@
 
 mod delays;
 mod fakes;
+mod limits;
 mod rules;
 mod schedule;
 mod tries;
