@@ -177,7 +177,7 @@ impl Client {
     /// For each account that signs in, call this on a clone of the client, record through that clone, and let `add`
     /// use only that account's token.
     ///
-    /// An error ends the call with `Unsendable`. Its text is in that error and in the log, with only the host of
+    /// An error ends the call with `Unsendable`. Its text is in that error and in the log, with at most the host of
     /// an HTTP URL. The intent stays in the journal.
     #[must_use]
     pub fn each_attempt(
