@@ -14,7 +14,7 @@ use tokio::sync::Barrier;
 use crate::{
     acts::{Act, Scene},
     cancel,
-    rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id, patient},
+    rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id, patient, pool},
 };
 
 /// Starts this many tasks at the same moment, and returns their results.
@@ -67,7 +67,8 @@ async fn at(level: &str) -> (PostgresStore, Rig) {
     let rig = Rig::on(postgres(), 12, patient()).await;
     rig.sql(format!("ALTER DATABASE {} SET default_transaction_isolation TO '{level}'", rig.database.name()))
         .await;
-    let store = rig.another(12).await;
+    let store =
+        PostgresStore::with(pool(&rig.database, 12), patient().accept_read_committed()).await.unwrap();
     let seen: String =
         sqlx::query_scalar("SHOW transaction_isolation").fetch_one(store.pool()).await.unwrap();
     assert_eq!(seen, level);

@@ -82,9 +82,11 @@ pub(crate) fn statements(kind: Kind) -> Vec<&'static str> {
     [&["claim"], &step[..], effect, &tx[..]].concat()
 }
 
-/// Whether the statement is more than a question about the server, which the store asks when it connects.
+/// Whether the statement is more than a question about the server, which the store asks when it connects and before its
+/// first claim.
 pub(crate) fn is_of_the_operation(sql: &str) -> bool {
-    !sql.trim_start().starts_with("SELECT current_") && !sql.contains("rolconnlimit")
+    let questions = ["SELECT current_", "SHOW ", "SELECT WHERE current_setting('fsync')"];
+    !questions.iter().any(|it| sql.trim_start().starts_with(it)) && !sql.contains("rolconnlimit")
 }
 
 pub(crate) struct Case {

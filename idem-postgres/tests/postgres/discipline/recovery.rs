@@ -74,6 +74,8 @@ async fn no_operation_starts_while_no_transaction_can_begin() {
     let rig = shop(postgres()).await;
     let store = PostgresStore::with(pool(&rig.database, 3), settings(30_000)).await.unwrap();
     Path::Keys.go(&store, "old").await.unwrap();
+    // The check before the first claim has left a connection that can write.
+    store.pool().acquire().await.unwrap().close().await.unwrap();
     store
         .pool()
         .set_connect_options(rig.database.options().options([("default_transaction_read_only", "on")]));

@@ -159,6 +159,7 @@ async fn without_a_standby_nothing_is_confirmed() {
     let (rig, proxy) = (shop(postgres()).await, Proxy::to(postgres().addr()).await);
     let store =
         PostgresStore::with(pool_to(proxy.options(&rig.database), 2), settings(60_000)).await.unwrap();
+    store.check().await.unwrap();
     // Claim, BEGIN, fence, order, message, CLOSE, answer, COMMIT; then a replay.
     for statements in [8, 1] {
         let before = statements_of_calls(&proxy).len();
