@@ -16,6 +16,7 @@ on_both! {
     max_age_ends_the_calls_and_not_the_deadline,
     a_redirect_after_a_charge_does_not_end_the_deadline,
     without_a_charge_a_refused_call_may_be_shown,
+    a_fallback_that_records_a_value_ends_the_request,
     an_operator_may_allow_further_calls_or_end_the_deadline,
     without_a_deadline_five_findings_stop_the_operation,
 }
@@ -121,6 +122,16 @@ async fn without_a_charge_a_refused_call_may_be_shown<S: Store>() {
     })
     .await;
     assert_eq!(shop.send().await, Some(303));
+}
+
+async fn a_fallback_that_records_a_value_ends_the_request<S: Store>() {
+    let shop = Shop::<S>::open(async |mut op, shop| {
+        shop.call(&mut op, "charge", KEYED).await?;
+        assert!(deliver(&mut op, &shop, Outage::RefusesConnections).await.is_err());
+        Ok(StoredResponse::json(201, &op.record("pickup code", 4711).await?)?.into())
+    })
+    .await;
+    assert_eq!(shop.send().await, Some(201));
 }
 
 async fn an_operator_may_allow_further_calls_or_end_the_deadline<S: Store>() {
