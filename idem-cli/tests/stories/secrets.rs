@@ -30,10 +30,11 @@ use super::*;
 
 const SECRET: &str = "hush";
 
-/// The host names the callback.
 fn error_of(callback: &str) -> BoxError {
-    format!("no reply from (https://{SECRET}:{SECRET}@{callback}.test/hooks/{SECRET}?api_key={SECRET})")
-        .into()
+    format!(
+        "<{callback}> got no reply from (https://{SECRET}:{SECRET}@bank.test/hooks/{SECRET}?api_key={SECRET})"
+    )
+    .into()
 }
 
 #[derive(Clone, Default)]
@@ -245,8 +246,9 @@ async fn no_error_of_a_callback_gives_the_secret_of_its_url_away() {
         let text = texts.join("\n");
         let leaks = text.lines().filter(|line| line.contains(SECRET));
         wrong.extend(leaks.map(|line| format!("{place} has the secret: {line}")));
-        let unseen = callbacks.into_iter().filter(|it| !text.contains(&format!("@{it}.test")));
-        wrong.extend(unseen.map(|callback| format!("{place} lacks the host of the {callback}")));
+        let unseen =
+            callbacks.into_iter().filter(|it| !text.contains(&format!("<{it}> got no reply from (https://")));
+        wrong.extend(unseen.map(|callback| format!("{place} lacks the error of the {callback}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

@@ -234,8 +234,8 @@ fn obstacle(action: JobAction, line: &JobLine) -> Option<String> {
             id.name()
         )),
         (JobAction::Retry, Some(id), _) if line.is_stopped => Some(format!(
-            "is stopped{}, and nothing was changed. Lift the stop with `idem retry {}`, or on the page of its operation",
-            if line.is_held { ", so no relay runs it" } else { " for the worker" },
+            "is stopped, so no relay runs it, and nothing was changed. Lift the stop with `idem retry {}`, or on the page of \
+             its operation",
             id.name()
         )),
         (JobAction::Retry, _, JobState::Failing | JobState::Dead)

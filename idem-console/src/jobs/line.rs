@@ -53,9 +53,6 @@ pub struct JobLine {
     pub is_in_doubt: bool,
     /// Whether its operation is stopped, so that no try does anything.
     pub is_stopped: bool,
-    /// Whether a person has stopped it. A relay obeys that, but only some of the worker's limits.
-    #[serde(skip)]
-    pub(super) is_held: bool,
     /// The state for people, which is `cancelled`, `in doubt` or `stopped` if the key is.
     #[serde(skip)]
     pub words: Badge,
@@ -109,7 +106,6 @@ impl JobLine {
             is_cancelled: false,
             is_in_doubt: false,
             is_stopped: false,
-            is_held: false,
             is_settled: false,
             has_record: false,
             status: KeyStatus::Unknown,
@@ -135,11 +131,6 @@ impl JobLine {
             None if self.is_in_doubt => {
                 Some("A call may have happened, so no try does anything until it is settled".to_owned())
             }
-            None if self.is_stopped && !self.is_held => Some(
-                "The worker has left it to a person, but a relay may still run it. Stop its operation before you do \
-                 its work by hand"
-                    .to_owned(),
-            ),
             None if self.is_stopped => Some(
                 "Its operation is stopped, so no try does anything until somebody lifts the stop".to_owned(),
             ),
@@ -207,7 +198,7 @@ impl Desk {
                 && !Notes::of(&case.record).findings().is_empty();
             (line.is_cancelled, line.is_in_doubt) =
                 (case.is_cancelled(), case.condition() == Condition::InDoubt);
-            (line.is_stopped, line.is_held) = (case.is_stopped(), case.is_held());
+            line.is_stopped = case.is_stopped();
             if line.is_cancelled || line.is_in_doubt || line.is_stopped {
                 line.words = case.state_name();
             }
