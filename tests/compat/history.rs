@@ -94,9 +94,10 @@ async fn the_same_requests_write_the_same_bytes() {
             ELSE regexp_replace(convert_from(recovery_data, 'UTF8'),
             ',\{"name":"idem:notes ([^"\\]|\\.)*"\}', '') END),
         ('tried', CASE WHEN key LIKE 'rent%' THEN substring(convert_from(recovery_data, 'UTF8') FROM 'tried[^]]*]') END),
+        ('delay', substring(encode(recovery_data, 'escape') FROM 'delay[^,}]*')),
         ('request', request_route || ' ' || CASE WHEN key LIKE 'nested%' THEN '' ELSE encode(request_data, 'hex') END),
         ('answer', response_code || ' ' || encode(response_headers, 'hex'))) AS columns (c, v)
-        WHERE (c NOT IN ('point', 'tried') OR v IS NOT NULL) AND key NOT LIKE 'first%-claimed'
+        WHERE (c NOT IN ('point', 'tried', 'delay') OR v IS NOT NULL) AND key NOT LIKE 'first%-claimed'
         UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox
         WHERE coalesce(order_key, '') NOT LIKE 'sealed%' AND topic NOT LIKE 'idem.job.%'"#;
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();

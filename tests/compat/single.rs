@@ -13,7 +13,7 @@ use crate::{
 const A_DAY: Effect = Effect::keyed(Duration::from_hours(24));
 
 /// In the data of 0.1.11, the claim of a key that begins with `first` has carried the start record of its call.
-pub(crate) const REQUESTS: [(&str, Trouble); 14] = [
+pub(crate) const REQUESTS: [(&str, Trouble); 15] = [
     ("firstcharge-claimed", Trouble::Crash("start")),
     ("firstcharge-in-charge", Trouble::Crash("charge")),
     ("firstmail-claimed", Trouble::Crash("start")),
@@ -26,6 +26,7 @@ pub(crate) const REQUESTS: [(&str, Trouble); 14] = [
     ("export-not-kept", Trouble::None),
     ("member-in-charge", Trouble::Crash("charge")),
     ("sealedmember-in-charge", Trouble::Crash("charge")),
+    ("slow-in-doubt", Trouble::Crash("mail")),
     ("rent-tried", Trouble::None),
     ("rent-given-up", Trouble::Crash("refund")),
 ];
