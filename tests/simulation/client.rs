@@ -21,6 +21,7 @@ use crate::{
     handler::Order,
     judge::Symptom,
     service::{JOB, Service, VERSION, path, policy},
+    showing::SHOWN,
     story::Entry,
 };
 
@@ -44,6 +45,7 @@ impl Sent {
         }
         (history.sent, history.in_flight, history.last_wanted) =
             (history.sent + 1, history.in_flight + 1, now);
+        history.is_refused = false;
         let alone = (history.in_flight == 1).then_some(history.sent);
         let had_relied = std::mem::take(&mut history.relies_on_not_done) || history.sent == 1;
         Self { outside: outside.clone(), key, alone, had_relied, answer: None }
@@ -120,6 +122,7 @@ fn read(status: u16, body: &str) -> (Told, String) {
         (Some("cancelled"), _) => Told::Cancelled,
         (Some("expired"), _) => Told::Expired,
         (Some("store-unavailable" | "corrupt"), _) | (None, 404) => Told::Refused,
+        (None, 200 | 303 | 409) if body == SHOWN => Told::Shown,
         (None, 201 | 402) => Told::Final(body.to_owned()),
         (None, 200) => Told::Final(serde_json::from_str(body).unwrap()),
         _ => Told::Open,

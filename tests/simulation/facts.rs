@@ -79,6 +79,8 @@ impl FromStr for Row {
 pub(crate) enum Told {
     /// The stored answer, whose body is the `what` of the order's row.
     Final(String),
+    /// A final answer by which the handler shows an error or a refusal. It has no row.
+    Shown,
     /// The consumer has acknowledged the message.
     Acknowledged,
     NotDone,
@@ -137,6 +139,13 @@ pub(crate) struct History {
     pub(crate) changes: usize,
     /// The worker's requests that a flag has led to a plain handler since the faults ended, and those that succeeded.
     pub(crate) misses: [usize; 2],
+    /// A run has reached the first action of its program.
+    pub(crate) has_begun: bool,
+    /// The last run has chosen to end without a row, in a way that the manual allows.
+    pub(crate) is_dismissed: bool,
+    /// The last run has meant its refusal to be final, and has made no call. Nobody has asked for the request since, and
+    /// no fault may have kept that from the record.
+    pub(crate) is_refused: bool,
     /// What has acted on this key. The judge takes only the causes of a delay from it.
     pub(crate) met: Features,
 }
@@ -172,6 +181,7 @@ impl Facts {
     pub(crate) fn meet(&mut self, key: Key, feature: Feature) {
         let history = self.of(key);
         history.met = history.met | feature;
+        history.is_refused &= ![Feature::Kills, Feature::Aborts, Feature::StoreErrors].contains(&feature);
     }
 
     pub(crate) fn wrong(&mut self, key: Key, symptom: Symptom, words: impl Into<String>) {

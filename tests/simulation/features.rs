@@ -92,6 +92,9 @@ features! {
     EqualRequests 0,
     WriteSets 0,
     GiveUps 0,
+    ShownErrors 0,
+    Refusals 0,
+    LateDeadlines 0,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -16,10 +16,10 @@ use crate::{
     features::Feature as F,
     host::Host,
     judge::Symptom,
-    program::{Action, Call, Kind, Read, calls},
+    program::{Action, Call, Kind, Nature, Read, calls},
     provider::{Reply, Request, WINDOW},
     service::JOB,
-    story::{self, Entry, Place, Story},
+    story::{self, Entry, LATE_DEADLINE, Place, Story},
 };
 
 /// What the handlers of one process share.
@@ -56,6 +56,13 @@ impl Order {
     }
 }
 
+/// Why a program has not reached its end.
+pub(crate) struct Failed {
+    pub(crate) error: Error,
+    /// It had last asked for an effect without a deadline.
+    pub(crate) is_plain_call: bool,
+}
+
 #[derive(Debug, thiserror::Error)]
 #[error("sold out")]
 struct SoldOut;
@@ -90,14 +97,23 @@ impl App {
         op: Operation,
         order: Order,
     ) -> Result<(String, Option<Completed>), Error> {
-        let mut run = Run { app: &self, op, order, end: "paid".to_owned() };
-        let purchase = &self.story.purchases[order.key.purchase];
-        if purchase.is_large {
-            run.meet(F::LargeValues);
-            run.op.record("basket", "an item, ".repeat(150)).await?;
-        }
-        run.all(&purchase.program).await?;
-        let (row, _transaction) = (order.row(run.end), self.host.transaction(order.key).await);
+        let (op, what) = self.perform(op, order).await;
+        self.book(op, order.row(what.map_err(|failed| failed.error)?)).await
+    }
+
+    /// Runs the program, and returns what is to be booked.
+    pub(crate) async fn perform(&self, op: Operation, order: Order) -> (Operation, Result<String, Failed>) {
+        let mut run = Run { app: self, op, order, end: "paid".to_owned(), is_plain_call: false };
+        let performed = run.program().await;
+        (
+            run.op,
+            performed.map(|()| run.end).map_err(|error| Failed { error, is_plain_call: run.is_plain_call }),
+        )
+    }
+
+    pub(crate) async fn book(&self, op: Operation, row: Row) -> Result<(String, Option<Completed>), Error> {
+        let purchase = &self.story.purchases[row.key.purchase];
+        let _transaction = self.host.transaction(row.key).await;
         let drops = matches!(purchase.entry, Entry::Route | Entry::Job)
             && self.is_odd(F::DroppedTransactions, row.key, 200);
         // A transaction and a write set end with the same methods, but have no common trait.
@@ -122,10 +138,10 @@ impl App {
             let insert = sqlx::query(INSERT).bind(row.to_string());
             if self.story.on.has(F::WriteSets) {
                 self.host.outside.facts().meet(row.key, F::WriteSets);
-                let writes = store.write_set(run.op).execute_one(insert).emit(message(&row));
+                let writes = store.write_set(op).execute_one(insert).emit(message(&row));
                 end!(writes)
             } else {
-                let mut tx = store.begin(run.op).await?;
+                let mut tx = store.begin(op).await?;
                 insert.execute(&mut *tx).await.unwrap();
                 tx.emit(message(&row)).await?;
                 end!(tx)
@@ -164,6 +180,9 @@ impl App {
             Kind::AtMostOnce | Kind::Step => F::UnkeyedCalls,
         };
         self.host.outside.facts().meet(key, feature);
+        if self.story.on.has(F::LateDeadlines) && (key.purchase, call.number) == (0, 1) {
+            self.host.outside.facts().meet(key, F::LateDeadlines);
+        }
         match self.send(key, call.number, Some(request)).await? {
             Reply::Paid => Ok("paid".to_owned()),
             Reply::Pending => Ok("pending".to_owned()),
@@ -197,8 +216,10 @@ impl App {
                 format!("makes {name} although it is stopped"),
             );
         }
-        let down =
-            self.is_odd(F::Outages, key, number).then_some((story::Fault::Refuse(Duration::ZERO), false));
+        let is_turned_away = charge.as_ref().is_some_and(|it| it.call.nature == Nature::TurnsAway)
+            && !outside.facts().is_repaired;
+        let is_down = is_turned_away || self.is_odd(F::Outages, key, number);
+        let down = is_down.then_some((story::Fault::Refuse(Duration::ZERO), false));
         let mut fault = host.reach(key, Place::Call).or(down);
         // A whole handler has no provider key, and files its charge under the client's.
         let can_be_held = charge
@@ -254,7 +275,7 @@ impl App {
     }
 
     /// Whether a feature strikes in this era. `number` is that of a call, or any other that differs between places.
-    fn is_odd(&self, feature: F, key: Key, number: u8) -> bool {
+    pub(crate) fn is_odd(&self, feature: F, key: Key, number: u8) -> bool {
         let facts = self.host.outside.facts();
         self.story.on.has(feature) && !facts.is_calm && facts.draw(self.story.seed, key, number).u8(0..4) == 0
     }
@@ -269,11 +290,23 @@ struct Run<'a> {
     order: Order,
     /// What it will book.
     end: String,
+    is_plain_call: bool,
 }
 
 impl Run<'_> {
     fn meet(&self, feature: F) {
         self.app.host.outside.facts().meet(self.order.key, feature);
+    }
+
+    async fn program(&mut self) -> Result<(), Error> {
+        let app = self.app;
+        app.host.outside.facts().of(self.order.key).has_begun = true;
+        let purchase = &app.story.purchases[self.order.key.purchase];
+        if purchase.is_large {
+            self.meet(F::LargeValues);
+            self.op.record("basket", "an item, ".repeat(150)).await?;
+        }
+        self.all(&purchase.program).await
     }
 
     fn all<'a>(&'a mut self, actions: &'a [Action]) -> BoxFuture<'a, Result<(), Error>> {
@@ -367,10 +400,14 @@ impl Run<'_> {
 
     async fn effects(&mut self, calls: &[Call]) -> Result<Vec<String>, Error> {
         let (app, order, kind) = (self.app, self.order, calls[0].kind);
+        let has_deadline = app.story.on.has(F::GiveUps) && kind != Kind::Repeatable && calls.len() == 1;
+        let deadline =
+            if app.story.on.has(F::LateDeadlines) { LATE_DEADLINE } else { Duration::from_mins(5) };
+        self.is_plain_call = !has_deadline;
         let name = |call: &Call| {
             let mut name = EffectName::from(call.number.to_string());
-            if app.story.on.has(F::GiveUps) && kind != Kind::Repeatable && calls.len() == 1 {
-                name = name.give_up_after(Duration::from_mins(5), &GIVEN_UP.to_owned());
+            if has_deadline {
+                name = name.give_up_after(deadline, &GIVEN_UP.to_owned());
             }
             let is_large = app.story.purchases[order.key.purchase].is_large;
             if is_large { name.input(&order.cents).reference(order.body()) } else { name }
@@ -413,6 +450,7 @@ impl Run<'_> {
 
     async fn step(&mut self, number: u8) -> Result<(), Error> {
         self.meet(F::Steps);
+        self.is_plain_call = false;
         let (app, row) = (self.app, self.order.row(format!("step {number}")));
         let (_transaction, is_sold_out) =
             (app.host.transaction(row.key).await, app.is_odd(F::Outages, row.key, number));

@@ -1,6 +1,7 @@
 //! The five rules. The judge sees the ledger, the tables, the published messages and what each party was told,
 //! and asks the product nothing. Each exception names the page of the manual that states it.
 
+mod deadlines;
 mod letters;
 mod progress;
 
@@ -21,6 +22,7 @@ use crate::{
 };
 
 pub(crate) use letters::JobMessage;
+pub(crate) use progress::may_take_another_path;
 
 /// After so many rounds without progress, the worker has to have given up.
 const TRIES: usize = 6;
@@ -57,12 +59,14 @@ pub(crate) enum Symptom {
     EndlessDeaths,
     StaleFirstCall,
     CalledAfterStop,
+    RunAfterRefusal,
     TriedBeforeItsTime,
     RunBeforeItsTime,
     // 5. An operation waits only for a cause in its story, and in the end each client gets its response.
     WaitsWithoutCause,
     NeverEnds,
     DeadWithoutCause,
+    MissedDeadline,
     /// The command has refused a true decision.
     Refused,
 }
@@ -327,7 +331,12 @@ impl Judge {
             // Only the broker continues an operation without a stored request: docs/guides/jobs.md.
             let is_consumed = self.story.purchases[key.purchase].entry == Entry::Consumer;
             let waits_for_broker = is_consumed && !history.told.contains(&Told::Acknowledged);
-            if is_owed && deeds.ends().is_empty() && !stays_listed && !waits_for_broker {
+            if is_owed
+                && deeds.ends().is_empty()
+                && !stays_listed
+                && !waits_for_broker
+                && !history.is_dismissed
+            {
                 let words = "has done something, has no order, and is not steadily listed for a person";
                 verdicts.push((Symptom::Unbooked, words.to_owned()));
             }

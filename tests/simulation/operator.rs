@@ -88,6 +88,7 @@ impl Facts {
         self.meet(key, F::Decisions);
         self.of(key).last_wanted = self.now;
         self.of(key).decisions += 1;
+        self.of(key).is_refused = false;
     }
 
     pub(crate) fn dropped(&mut self, records: u64) {

@@ -30,6 +30,8 @@ pub(crate) enum Nature {
     RefusesRepeats,
     /// It answers 422, which the handler does not know.
     RefusesForGood,
+    /// It answers 429, also after the faults have ended, until the operator comes.
+    TurnsAway,
     /// It works on a keyed call for a long time. Meanwhile it answers 409, and its search finds nothing.
     Lingers,
 }

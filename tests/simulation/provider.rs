@@ -67,6 +67,13 @@ impl Provider {
         })
     }
 
+    /// Whether a keyed or at-most-once call has charged, and is not voided.
+    pub(crate) fn has_charged(&self, key: Key) -> bool {
+        self.ledger
+            .iter()
+            .any(|it| it.request.key == key && it.request.call.kind != Kind::Repeatable && !it.is_voided)
+    }
+
     pub(crate) fn is_working_on(&self, key: Key) -> bool {
         self.late.iter().any(|(_, request)| request.key == key)
     }
@@ -117,7 +124,9 @@ impl Facts {
             _ if self.provider.voided.contains(&(key, call.number)) => (Reply::Error(402), false, None),
             (Nature::RefusesRepeats, Some(_)) => (Reply::Error(400), false, Some(F::RefusedRepeats)),
             (_, Some(reply)) => (reply, false, None),
-            (Nature::Accepts | Nature::RefusesRepeats | Nature::Lingers, None) => (Reply::Paid, true, None),
+            (Nature::Accepts | Nature::RefusesRepeats | Nature::TurnsAway | Nature::Lingers, None) => {
+                (Reply::Paid, true, None)
+            }
             (Nature::Pending, None) => (Reply::Pending, true, Some(F::PendingAnswers)),
             (Nature::Declines, None) => (Reply::Error(402), false, Some(F::Declines)),
             (Nature::Replays500 { .. }, None) if is_renewed => (Reply::Paid, true, None),

@@ -8,13 +8,18 @@ use idem::{KeyId, Scope};
 use crate::{
     facts::Key,
     features::{Feature as F, Features},
-    program::{Action, Generator, Kind},
+    program::{Action, Call, Generator, Kind, Nature},
+    showing::Showing,
 };
 
 pub(crate) const PROCESSES: usize = 2;
 /// The last is the scope of the `Job`, so that erasures reach its keys too.
 const ACCOUNTS: [&str; 3] = ["acme", "bolt", "idem:job bolt"];
 pub(crate) const DAY: Duration = Duration::from_hours(24);
+/// Beyond five findings, `Worker::max_age` and the tries of a relay.
+pub(crate) const LATE_DEADLINE: Duration = Duration::from_hours(30);
+/// With this one, the rare stories of the fixed seeds get no forms and no late deadline.
+const SALT: u64 = 0x5eed_0000_0000;
 const PAUSE: What = What::Wait(Duration::from_mins(6));
 
 #[derive(Clone, Debug)]
@@ -23,6 +28,8 @@ pub(crate) struct Story {
     pub(crate) on: Features,
     pub(crate) purchases: Vec<Purchase>,
     pub(crate) events: Vec<Event>,
+    /// It counts with `ShownErrors` and with `Refusals`.
+    pub(crate) showing: Showing,
 }
 
 #[derive(Clone, Debug)]
@@ -159,7 +166,7 @@ impl Story {
             let move_ = [PAUSE, What::Work, later, What::Work, What::Copy { goes_back: false }];
             events.extend(move_.map(|what| Event::calm(what, 0)));
         }
-        let story = Self { seed, on, purchases, events };
+        let story = Self { seed, on, purchases, events, showing: Showing::default() };
         // No draw decides this, so that the stories of the other fixed seeds stay.
         let story = if seed % 11 == 9 { story.with_equal_requests() } else { story };
         let random = &mut Rng::with_seed(!seed);
@@ -177,7 +184,29 @@ impl Story {
         if random.u8(0..4) == 0 {
             story.on = story.on | F::GiveUps;
         }
-        story
+        story.with_forms_and_deadlines(&mut Rng::with_seed(seed ^ SALT))
+    }
+
+    /// Lets the routes show errors or refusals in their own way, and a provider outlast the worker's limits.
+    fn with_forms_and_deadlines(mut self, random: &mut Rng) -> Self {
+        self.showing = Showing::draw(random);
+        for feature in [F::ShownErrors, F::Refusals] {
+            if random.u8(0..6) == 0 {
+                self.on = self.on | feature;
+            }
+        }
+        let purchase = &mut self.purchases[0];
+        if random.u8(0..8) > 0 || matches!(purchase.entry, Entry::WholeHandler | Entry::Consumer) {
+            return self;
+        }
+        let first = random.choice([None, Some(Kind::Step), Some(Kind::Keyed)]).unwrap();
+        let first = first.map(|kind| Call { number: 0, kind, nature: Nature::Accepts });
+        let kind = random.choice([Kind::AtMostOnce, Kind::Keyed]).unwrap();
+        let nature = random.choice([Nature::RefusesForGood, Nature::TurnsAway]).unwrap();
+        let calls = first.into_iter().chain([Call { number: 1, kind, nature }]);
+        purchase.program = calls.map(|call| Action::Do { calls: vec![call], fallback: None }).collect();
+        self.on = self.on | F::LateDeadlines | F::GiveUps | F::Reconciliation;
+        self
     }
 
     /// Lets two accounts send one request under one key. Each has a duplicate that waits when the first run ends.

@@ -7,11 +7,14 @@ use crate::{
     facts::{Key, Told},
     features::Feature as F,
     judge::{Backlog, Rest},
-    story::{Entry, Event, PROCESSES, Routes, What},
+    provider::WINDOW,
+    story::{Entry, Event, LATE_DEADLINE, PROCESSES, Routes, What},
 };
 
 /// Longer than a lease with the worker's grace, and than the worker's longest pause.
 pub(super) const ROUND: Duration = Duration::from_mins(6);
+/// The time between the rounds while a late deadline comes nearer.
+const STRIDE: Duration = Duration::from_hours(4);
 const MOST_ROUNDS: usize = 100;
 /// How often the operator and the clients come back. Each time ends at least one doubt of each operation.
 const VISITS: usize = 8;
@@ -30,6 +33,9 @@ impl World<'_> {
         }
         while let Some(left) = self.next_thaw() {
             self.wait(left);
+        }
+        if self.story.on.has(F::LateDeadlines) {
+            self.pass_deadlines();
         }
         let backlog = self.come_to_rest();
         self.note_failures(&backlog);
@@ -58,6 +64,23 @@ impl World<'_> {
         }
         let backlog = self.backlog();
         self.judge.at_the_end(&mut self.outside.facts(), &waiting, &backlog);
+    }
+
+    /// A keyed call that begins just before its deadline stays open for its window.
+    fn pass_deadlines(&mut self) {
+        self.come_to_rest();
+        let end = self.outside.facts().now + LATE_DEADLINE + WINDOW + 2 * STRIDE;
+        while self.outside.facts().now < end && self.backlog().0.keys().any(|key| key.purchase == 0) {
+            self.event(&Event::calm(What::Wait(STRIDE), 0));
+            for round in 0..2 * PROCESSES {
+                self.event(&Event::calm(What::Work, round % PROCESSES));
+                self.wait(ROUND);
+            }
+        }
+        let (rows, backlog) = (self.rows(), self.backlog());
+        if self.releases.iter().all(|release| release.routes == Routes::Wrapped) {
+            self.judge.after_deadlines(&mut self.outside.facts(), &rows, &backlog);
+        }
     }
 
     /// Lets worker, broker and relay work in rounds, until nothing is left or nothing changes any more.
