@@ -68,7 +68,7 @@ async fn on_one_connection(rig: &Rig, options: PgConnectOptions) {
     // The store takes one connection, and the transactions take the other.
     let pool = PgPoolOptions::new().max_connections(2).connect_lazy_with(proxy.reroute(options));
     let settings = rig.settings.clone().call_timeout(HOUR).unwrap().lock_timeout(LOCK_TIMEOUT).unwrap();
-    let store = PostgresStore::with(pool, settings).await.unwrap();
+    let store = PostgresStore::with(pool, settings.accept_citus_worker()).await.unwrap();
     if cluster().is_none() {
         store.as_if_distributed(by());
     }
