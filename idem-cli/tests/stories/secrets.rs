@@ -32,7 +32,7 @@ const SECRET: &str = "hush";
 
 fn error_of(callback: &str) -> BoxError {
     format!(
-        "<{callback}> got no reply from (https://{SECRET}:{SECRET}@bank.test/hooks/{SECRET}?api_key={SECRET})"
+        "[{callback}] got no reply from (https://{SECRET}:{SECRET}@bank.test/hooks/{SECRET}?api_key={SECRET})"
     )
     .into()
 }
@@ -247,7 +247,7 @@ async fn no_error_of_a_callback_gives_the_secret_of_its_url_away() {
         let leaks = text.lines().filter(|line| line.contains(SECRET));
         wrong.extend(leaks.map(|line| format!("{place} has the secret: {line}")));
         let unseen =
-            callbacks.into_iter().filter(|it| !text.contains(&format!("<{it}> got no reply from (https://")));
+            callbacks.into_iter().filter(|it| !text.contains(&format!("[{it}] got no reply from (https://")));
         wrong.extend(unseen.map(|callback| format!("{place} lacks the error of the {callback}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
