@@ -142,6 +142,6 @@ pub(crate) async fn log(desk: &Desk, arguments: arguments::Log, json: bool) -> O
     let rows = log
         .lines
         .into_iter()
-        .map(|it| [it.at, none(it.name), none(it.reference), it.by, it.words, it.reason]);
+        .map(|it| [it.at, none(it.name), none(it.references), it.by, it.words, it.reason]);
     Ok((table(["TIME", "NAME", "REFERENCE", "BY", "WHAT", "WHY"], rows) + &more, exit::DONE))
 }

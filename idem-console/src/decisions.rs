@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 pub(crate) mod problem;
 pub(crate) mod result_shape;
+pub(crate) mod result_text;
 mod reused_ids;
 pub(crate) mod ruling;
 pub(crate) mod stops;

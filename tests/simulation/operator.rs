@@ -181,7 +181,8 @@ impl World<'_> {
     /// Settles the open effects by the provider's ledger. If none is open, books the order by hand.
     async fn decide_on(&self, desk: &Desk, case: &CaseFile, key: Key) -> Result<(), Refused> {
         let find = |reference: &str| {
-            self.outside.facts().provider.find(|request| request.reference == reference).map(str::to_owned)
+            let word = self.outside.facts().provider.find(|request| request.reference == reference)?;
+            Some(format!("\"{word}\""))
         };
         let is_booked = self.store().rows().await.iter().any(|row| row.key == key);
         // Nobody says "not done" for ever about a call that the provider keeps refusing, or a run that aborts.

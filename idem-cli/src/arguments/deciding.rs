@@ -13,6 +13,10 @@ pub(crate) struct Settle {
     pub(crate) seen: (String, String),
     /// The effect happened, with this result, such as `charge=ch_3QK9`. A result with fields is JSON. The name
     /// of an effect may be a JSON string, here and in --not-done
+    ///
+    /// A bare word has to be an id, or a result that an earlier call has returned, since the handler would book a
+    /// word such as `declined` as the id of a payment. Quote any other text, as in `'charge="Declined"'`. If the
+    /// earlier results are plain ids, a word that cannot be one of them is refused even in quotes.
     #[arg(long, value_name = "EFFECT=RESULT", value_parser = happened)]
     pub(crate) happened: Vec<(String, String)>,
     /// The effect did not happen; `handler` for a handler that runs at most once
@@ -27,8 +31,7 @@ pub(crate) struct Settle {
     /// Read the results as JSON of any type: `12` is a number, and `"12"` is text. Without it, a result must be like the last ones
     ///
     /// `idem show` prints the shape of recent results, which is their JSON type with its fields. `null`, for
-    /// `None`, needs this flag too, unless a recent result was `null`. If you mean the string "null", write
-    /// `'"null"'`.
+    /// `None`, needs this flag too, unless a recent result was `null`. The flag lets no word pass for an id.
     #[arg(long)]
     pub(crate) any_shape: bool,
     #[command(flatten)]

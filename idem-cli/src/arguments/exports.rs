@@ -37,6 +37,9 @@ pub(crate) struct Reconcile {
     #[arg(long, value_name = "STATUS")]
     pub(crate) not_done: Vec<String>,
     /// Leave out the rows with this status, so that the other rows of their calls decide
+    ///
+    /// The preview names each such status. If another row gives the call a result without an id, as for a decline,
+    /// a row that is left out and has another id keeps the call in doubt.
     #[arg(long, value_name = "STATUS")]
     pub(crate) ignore: Vec<String>,
     /// Read only the rows that have this value in this column, as in `Type=Refund`
@@ -56,8 +59,8 @@ pub(crate) struct Reconcile {
     pub(crate) all_rows: bool,
     /// Read the results as JSON of any type, as `idem settle` does
     ///
-    /// It also accepts a result that does not look like an id, or that looks like a rounded number. A cell of
-    /// digits becomes a number only if the earlier results or the recorded type are numbers.
+    /// It also accepts a long number that ends in zeros, as if a spreadsheet had rounded it. It lets no word pass
+    /// for an id. A cell of digits becomes a number only if the earlier results or the recorded type are numbers.
     #[arg(long)]
     pub(crate) any_shape: bool,
     /// Also settle the open keyed calls of blocked and stopped operations

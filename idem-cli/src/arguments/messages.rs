@@ -24,8 +24,9 @@ pub(crate) struct Jobs {
     /// Only jobs in this state
     #[arg(long, value_parser = job_state())]
     pub(crate) state: Option<JobState>,
-    /// Only jobs whose own cause contains this text, with its numbers or with `#` for each. A job's
-    /// whole name in the list matches too, and so does its whole error with the advice before the cause
+    /// Only jobs whose own cause contains this text, with its numbers or with `#` for each. Letter case does
+    /// not count, and `code 3` does not match `code 35`. A job's whole name in the list matches too, and so does its
+    /// whole error with the advice before the cause
     #[arg(long)]
     pub(crate) error: Option<String>,
     /// Only jobs whose own time is before this one, whenever their next try is; without a delay, that is when
@@ -65,8 +66,8 @@ pub(crate) struct Which {
     /// to `idem show`. A retry within the key's retention does nothing twice.
     #[arg(long)]
     pub(crate) topic: Option<String>,
-    /// Only messages whose own error contains this text, with its numbers or with `#` for each. A
-    /// job's whole name matches too
+    /// Only messages whose own error contains this text, with its numbers or with `#` for each. Letter case does
+    /// not count, and `code 3` does not match `code 35`. A job's whole name matches too
     #[arg(long, default_value = "")]
     pub(crate) error: String,
     /// Only so many messages

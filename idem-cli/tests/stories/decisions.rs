@@ -124,3 +124,20 @@ async fn a_role_that_may_only_read_can_look_and_not_decide() {
     let decided = idem(&url, &["settle", &seen, "--not-done", "charge", "--why", "x", "--yes"]).await;
     assert!(decided.code == 3 && decided.error.contains("permission denied"), "{decided:?}");
 }
+
+#[tokio::test]
+async fn a_decision_that_may_be_written_is_never_called_unwritten() {
+    let world = World::in_doubt().await;
+    let (seen, proxy) = (world.seen().await, Proxy::to(postgres().addr()).await);
+    let sent = proxy.next(contains("decided_by, reason, decided_at)"), Fault::KeepReply);
+    let settle = ["settle", &seen, "--happened", "charge=ch_1", "--why", "found at the gateway", "--yes"];
+    let url = proxy.url(&world.database);
+    let cut = async {
+        sent.struck().await;
+        proxy.refuse(true);
+        proxy.cut_all();
+    };
+    let (said, ()) = tokio::join!(idem(&url, &settle), cut);
+    let message = said.error.lines().last().expect("a message");
+    assert!(message.contains("may be written") && !message.contains("nothing was written"), "{said:?}");
+}

@@ -203,7 +203,7 @@ async fn the_demo_takes_an_order_with_the_version_that_it_has_shown() {
 #[tokio::test]
 async fn a_declined_file_is_previewed_once() {
     let folder = tempfile::tempdir().expect("a folder");
-    let export = "reference,status,id\n\"invoice 501, 25 EUR\",happened,ch_3QK9\n";
+    let export = "reference,status,id\nINV-501,happened,ch_3QK9\n";
     fs::write(folder.path().join("export.csv"), export).expect("written");
     fs::write(folder.path().join("typed"), "n\n").expect("written");
     let mut script = Command::new("script");

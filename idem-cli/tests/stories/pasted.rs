@@ -62,9 +62,10 @@ async fn findings_work_as_printed_for_any_name() {
         assert!(happened.contains("--schema=public --longest-call='1m 30s'"), "{happened}");
         assert!(world.paste(shell, &format!("{not_done} --dry-run")).await);
         assert!(!world.paste(shell, &format!("{happened} --yes")).await, "a blank is no result");
-        let set: Vec<_> = (1..=names.len()).map(|number| format!("RESULT_{number}='7= {number}'")).collect();
-        assert!(world.paste(shell, &format!("RESULT='7= 1' {}; {happened} --yes", set.join(" "))).await);
-        let results: Vec<_> = (1..=names.len()).map(|number| format!("7= {number}")).collect();
+        let set: Vec<_> =
+            (1..=names.len()).map(|number| format!("RESULT_{number}='7={number}$(x)'")).collect();
+        assert!(world.paste(shell, &format!("RESULT='7=1$(x)' {}; {happened} --yes", set.join(" "))).await);
+        let results: Vec<_> = (1..=names.len()).map(|number| format!("7={number}$(x)")).collect();
         assert_eq!(world.run(&key, work).await, Some(results.join(",")));
     }
 }

@@ -10,7 +10,11 @@ use idem_core::{
 
 use crate::{
     CaseFile, Desk, Refused, Ruling,
-    decisions::{problem::Problem, result_shape::Known, ruling::HANDLER_DID_NOTHING},
+    decisions::{
+        problem::Problem,
+        result_shape::Known,
+        ruling::{HANDLER_DID_NOTHING, Terms},
+    },
     lists::operations::Line,
     refused::refused,
     text::format::counted,
@@ -74,12 +78,12 @@ impl Desk {
     pub(crate) async fn propose(
         &self,
         all: Vec<Findings>,
-        any_shape: bool,
+        terms: Terms,
         known: &mut Known,
     ) -> (Vec<Proposal>, Refusals) {
         let (mut proposals, mut refusals) = (Vec::new(), Refusals::default());
         for Findings { case, effects, source, cells, excerpts, statuses } in all {
-            match self.settle_among(&case, &effects, any_shape, false, known).await {
+            match self.settle_among(&case, &effects, terms, known).await {
                 Ok(ruling) => proposals.push(Proposal { case, ruling, source, cells, excerpts, statuses }),
                 Err(refused) => {
                     let operations = refusals.0.entry(refused.to_string()).or_default();
@@ -158,9 +162,14 @@ impl Proposal {
 
     /// The words of the ruling, without the name before them and the sentence after them.
     pub fn finding(&self) -> String {
+        self.findings().join("; ")
+    }
+
+    /// The same for each call.
+    pub fn findings(&self) -> Vec<&str> {
         match &self.ruling.findings[..] {
-            [] => HANDLER_DID_NOTHING.to_owned(),
-            findings => findings.join("; "),
+            [] => vec![HANDLER_DID_NOTHING],
+            findings => findings.iter().map(String::as_str).collect(),
         }
     }
 
@@ -183,11 +192,7 @@ impl Proposal {
     /// # Errors
     /// As for [`Ruling::signed`].
     pub fn signed(&self, by: &str, why: &str) -> Result<Decided, Invalid> {
-        let plain = self.ruling.signed(by, why)?;
-        if self.source.is_empty() {
-            return Ok(plain);
-        }
-        Ok(self.ruling.signed(by, &format!("{}, {}", why.trim(), self.source)).unwrap_or(plain))
+        self.ruling.signed_from(&self.source, by, why)
     }
 }
 

@@ -1,34 +1,21 @@
-//! Reads the result in a finding, and compares it with the results that handlers got.
+//! Compares the result in a finding with the results that handlers got.
 
 use std::collections::{BTreeSet, HashMap};
 
 use idem_core::admin::{Filter, Notes, Recorded, Wanted};
-use serde_json::{
-    Value,
-    value::{RawValue, to_raw_value},
-};
+use serde_json::{Value, value::RawValue};
 use tokio::time::timeout;
 
-use crate::text::flag::{Audience, Flag};
 use crate::{
-    CaseFile, Desk, Refused,
+    CaseFile, Desk,
     desk::{
         PATIENCE,
         case::{is_code, shape},
     },
-    text::sanitize,
 };
 
 /// Among so many earlier results, most variants occur.
 const SAMPLE: u32 = 100;
-
-/// Even if all earlier results were `null`, they may all have been declines.
-const MISSING: &str = "is missing: give what the call has returned, such as its id at the provider. The result \
-    null is only for a decline or for a call that returns nothing";
-
-const BARE_NULL: &str = "is a bare null, and no earlier result was null. For the text, write \"null\" with its \
-    quotes. For none, as after a decline, decide only those operations in a pass of their own, each with all its \
-    open calls, and say that the result is JSON of any type";
 
 /// The results that a search has found, by route and effect.
 pub(crate) type Known = HashMap<(Option<String>, String), Option<Vec<Value>>>;
@@ -132,33 +119,6 @@ pub(crate) fn is_scalar(name: &str) -> bool {
     matches!(name, "bool" | "()") || name.strip_prefix(['u', 'i', 'f']).is_some_and(is_width)
 }
 
-/// Reads a result that a person has typed or pasted. `12` is text, unless the last results were others, or with `any_shape`. A number
-/// keeps all its digits.
-pub(crate) fn value(
-    effect: &str,
-    text: &str,
-    known: &[Value],
-    any_shape: bool,
-    audience: Audience,
-) -> Result<Box<RawValue>, Refused> {
-    let refused = |why: String| Refused::Decision(format!("the result of {effect} {why}"));
-    let text = &*sanitize::result(text).map_err(refused)?;
-    if text.is_empty() {
-        return Err(refused(MISSING.to_owned()));
-    }
-    let json = RawValue::from_string(text.to_owned());
-    if text.starts_with(['{', '[', '"']) {
-        return json.map_err(|error| refused(format!("is no JSON: {error}")));
-    }
-    let is_text = !any_shape && (known.is_empty() || known.iter().any(Value::is_string));
-    match json {
-        Ok(json) if !is_text || (text == "null" && known.contains(&Value::Null)) => Ok(json),
-        // As text, a decline would reach the handler as `Some("null")`, and be booked as paid.
-        Ok(_) if text == "null" => Err(refused(Flag::AnyShape.after(BARE_NULL, audience))),
-        _ => to_raw_value(text).map_err(|error| refused(error.to_string())),
-    }
-}
-
 /// Whether code that reads the last results can probably read the new one. True if there are none.
 pub(crate) fn is_like(known: &[Value], new: &RawValue) -> bool {
     let new: Value = serde_json::from_str(new.get()).unwrap_or_default();
@@ -197,34 +157,6 @@ mod tests {
         assert!(caveat(&known[1..], &raw(r#""ch_3QK9""#)).contains("variants"));
         assert_eq!(describe(&[json!("Anna"), json!("ch_1")]), "string", "texts stay hidden");
         assert!(is_scalar("core::option::Option<u64>") && !is_scalar("uuid::Uuid"));
-    }
-
-    #[test]
-    fn a_pasted_result_is_read_as_the_handler_returns_it() {
-        let read = |text, known: &[Value], any_shape| {
-            value("charge", text, known, any_shape, Audience::Command)
-                .map(|it| it.get().to_owned())
-                .map_err(|it| it.to_string())
-        };
-        for (text, known, any_shape, expected) in [
-            (" ch_1 ", vec![], false, "\"ch_1\""),
-            ("123456789012345678901234", vec![json!("ch_1")], false, "\"123456789012345678901234\""),
-            ("123456789012345678901234", vec![json!(7)], false, "123456789012345678901234"),
-            ("12", vec![], false, "\"12\""),
-            ("12", vec![json!("ch_1")], true, "12"),
-            ("null", vec![json!("ch_1"), Value::Null], false, "null"),
-            ("null", vec![json!("ch_1")], true, "null"),
-            (r#""null""#, vec![json!("ch_1")], false, r#""null""#),
-            ("null", vec![Value::Null], false, "null"),
-            (r#"{"id":"ch_1"}"#, vec![], false, r#"{"id":"ch_1"}"#),
-        ] {
-            assert_eq!(read(text, &known, any_shape).as_deref(), Ok(expected), "{text} {known:?}");
-        }
-        for known in [&[][..], &[Value::Null], &[json!("ch_1"), Value::Null]] {
-            assert!(read(" ", known, true).is_err_and(|error| error.contains("is missing")));
-        }
-        assert!(read(" null", &[], false).is_err_and(|error| error.contains("bare null")));
-        assert!(read("{id: 1}", &[], false).is_err_and(|error| error.contains("no JSON")));
     }
 
     #[test]

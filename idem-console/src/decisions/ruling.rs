@@ -13,12 +13,18 @@ use tokio::time::sleep;
 use crate::text::flag::Flag;
 use crate::{
     CaseFile, Choice, Condition, Desk, Refused,
-    decisions::result_shape::{Known, caveat, describe, is_like, is_scalar, value},
-    desk::case::HANDLER,
+    decisions::{
+        result_shape::{Known, caveat, describe, is_like, is_scalar},
+        result_text::{Entrance, ResultReader},
+    },
+    desk::{
+        call_state::{CallState, named},
+        case::HANDLER,
+    },
     refused::refused,
     rough, shape_of,
     text::escape::label,
-    text::sanitize,
+    text::{format::counted, sanitize},
 };
 
 /// How often a decision is sent while its outcome is unknown, and the first pause, which doubles.
@@ -34,6 +40,15 @@ const NOT_KEYED: &str = " (it is not keyed: a missing key proves nothing unless 
 /// After a finding that does not decode, the record no longer says whether the effect is keyed.
 const MAYBE_KEYED: &str = " (a missing key proves nothing unless your code sent it)";
 
+/// How a person wants findings to be taken.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Terms {
+    pub(crate) any_shape: bool,
+    pub(crate) has_new_keys: bool,
+    /// Whether the results are the JSON that a file or a preview has made of their texts.
+    pub(crate) are_read: bool,
+}
+
 /// A decision that has passed all checks, and is not written yet.
 #[derive(Clone)]
 #[must_use = "nothing changes until it is passed to `Desk::decide`"]
@@ -41,6 +56,8 @@ pub struct Ruling {
     decision: Decision,
     /// What the log of decisions adds to the reason. It has no results.
     facts: String,
+    /// Those of the facts which say that a call did not happen.
+    denials: Vec<String>,
     /// The label of each effect that happened, and its result as JSON.
     pub(crate) results: Vec<(String, String)>,
     /// The effects that will be called again.
@@ -59,10 +76,37 @@ impl Ruling {
     /// # Errors
     /// [`Invalid`] if the name or the reason is empty or too long.
     pub fn signed(&self, by: &str, why: &str) -> Result<Decided, Invalid> {
+        self.signed_from("", by, why)
+    }
+
+    /// The same with the source of the findings behind the reason, such as `row 12`, if that fits too.
+    pub(crate) fn signed_from(&self, source: &str, by: &str, why: &str) -> Result<Decided, Invalid> {
         let (by, why) = (by.trim(), why.trim());
         let plain = Decided::new(by, why)?;
-        // The findings may be too long.
-        Ok(Decided::new(by, format!("{why} ({})", self.facts)).unwrap_or(plain))
+        let facts = self.facts_within(Decided::MAX_REASON.saturating_sub(why.len() + " ()".len()));
+        let with_source = (!source.is_empty()).then(|| format!("{why}, {source} ({facts})"));
+        let mut reasons = with_source.into_iter().chain([format!("{why} ({facts})")]);
+        Ok(reasons.find_map(|reason| Decided::new(by, reason).ok()).unwrap_or(plain))
+    }
+
+    /// The findings of a large batch do not fit into a reason. A call that did not happen is made again, so these are
+    /// named as far as they fit, and the others are counted.
+    fn facts_within(&self, bytes: usize) -> String {
+        /// The most bytes of the two counts.
+        const COUNTS: usize = 60;
+        if self.facts.len() <= bytes {
+            return self.facts.clone();
+        }
+        let mut length = COUNTS;
+        let fits = |fact: &&String| {
+            length += fact.len() + ", ".len();
+            length <= bytes
+        };
+        let mut facts: Vec<_> = self.denials.iter().take_while(fits).cloned().collect();
+        let (more, happened) = (self.denials.len() - facts.len(), self.happened.len());
+        facts.extend((more > 0).then(|| format!("{more} more did not happen")));
+        facts.extend((happened > 0).then(|| format!("{} happened", counted(happened, "call", "calls"))));
+        facts.join(", ")
     }
 }
 
@@ -110,6 +154,7 @@ fn of_handler(name: &str, findings: &[(String, Option<String>)]) -> Result<Rulin
     Ok(Ruling {
         decision: Decision::NotDone,
         facts: "the handler did nothing".to_owned(),
+        denials: Vec::new(),
         results: Vec::new(),
         not_done: vec![HANDLER.to_owned()],
         happened: Vec::new(),
@@ -134,19 +179,21 @@ impl Desk {
     /// Settles each open effect: it happened, with this result, or it did not (`None`). The next request then
     /// resumes the operation.
     ///
-    /// A result is text such as `ch_3QK9`, or JSON. With `any_shape`, it may differ in kind from the last results of its effect. A
-    /// result that the handler cannot read puts the operation in doubt again.
+    /// A result is an id such as `ch_3QK9`, a word that an earlier call has returned, or JSON. Any other word needs quotes,
+    /// and is refused even then if the earlier results are plain ids, since the handler would book it as one. With
+    /// `any_shape`, a result may differ in kind from the last results of its effect. A result that the handler cannot read
+    /// puts the operation in doubt again.
     ///
     /// # Errors
-    /// `Decision` if an effect is missing or is not open, if a call may still be under way, or if a result has another shape.
-    /// `Store`.
+    /// `Decision` if an effect is missing or is not open, if a call may still be under way, or if a result is such a word or has
+    /// another shape. `Store`.
     pub async fn settle(
         &self,
         case: &CaseFile,
         findings: &[(String, Option<String>)],
         any_shape: bool,
     ) -> Result<Ruling, Refused> {
-        self.settle_among(case, findings, any_shape, false, &mut Known::new()).await
+        self.settle_among(case, findings, Terms { any_shape, ..Terms::default() }, &mut Known::new()).await
     }
 
     /// Like [`settle`](Self::settle), and each effect that did not happen gets a
@@ -163,7 +210,8 @@ impl Desk {
         if !findings.iter().any(|(effect, result)| result.is_none() && effect != HANDLER) {
             return refused("only a named effect that is not done can get a new key");
         }
-        self.settle_among(case, findings, any_shape, true, &mut Known::new()).await
+        let terms = Terms { any_shape, has_new_keys: true, are_read: false };
+        self.settle_among(case, findings, terms, &mut Known::new()).await
     }
 
     /// The same for one of many operations, which share the earlier results of their routes.
@@ -171,8 +219,7 @@ impl Desk {
         &self,
         case: &CaseFile,
         findings: &[(String, Option<String>)],
-        any_shape: bool,
-        has_new_keys: bool,
+        Terms { any_shape, has_new_keys, are_read }: Terms,
         known: &mut Known,
     ) -> Result<Ruling, Refused> {
         let name = case.name();
@@ -202,7 +249,7 @@ impl Desk {
         }
         let mut doubt = Doubt::of(&case.record)?;
         let (mut facts, mut results, mut words) = (Vec::new(), Vec::new(), Vec::new());
-        let notes = Notes::of(&case.record);
+        let (notes, mut denials) = (Notes::of(&case.record), Vec::new());
         for (effect, result) in findings {
             let label = label(effect);
             let reference =
@@ -220,7 +267,10 @@ impl Desk {
                     (false, false) if notes.expected(effect).is_some() => MAYBE_KEYED,
                     (false, false) => NOT_KEYED,
                 };
-                facts.push(format!("{label} did not happen{}", if has_new_keys { " (new key)" } else { "" }));
+                let denial =
+                    format!("{label} did not happen{}", if has_new_keys { " (new key)" } else { "" });
+                facts.push(denial.clone());
+                denials.push(denial);
                 words.push(format!(
                     "{label}{reference} did not happen, and the {} may call it{caveat}",
                     next_caller(case)
@@ -238,13 +288,10 @@ impl Desk {
                     Flag::AnyShape.named_for(self.audience)
                 ));
             };
-            let result = value(
-                &label,
-                text,
-                &known,
-                any_shape || notes.expected(effect).is_some_and(is_scalar),
-                self.audience,
-            )?;
+            let is_scalar = notes.expected(effect).is_some_and(is_scalar);
+            let result = ResultReader { earlier: &known, is_scalar, any_shape, audience: self.audience }
+                .read(text, if are_read { Entrance::Read } else { Entrance::Typed(&label) })
+                .map_err(|why| Refused::Decision(format!("the result of {label} {why}")))?;
             if !any_shape && !is_like(&known, &result) {
                 return refused(format!(
                     "the result of {label} is usually {}, not {}. If the handler can read it, as another variant or \
@@ -266,6 +313,7 @@ impl Desk {
         Ok(Ruling {
             decision: doubt.resume()?,
             facts: facts.join(", "),
+            denials,
             results,
             not_done: effects(false),
             happened: effects(true),
@@ -318,6 +366,14 @@ impl Desk {
         let typed =
             ". It is a job, whose caller gets an error unless this is a 200 with the type of its result";
         let words = words + ". Nothing writes or undoes its rows for you, so check them afterwards";
+        let owed = named(&case.calls(), |it| it == CallState::VoidOwed).into_iter().map(|effect| {
+            format!(
+                ". The call {} may still stand at the provider, since its void is not confirmed: cancel or book it by \
+                 hand afterwards",
+                label(&effect)
+            )
+        });
+        let words = words + &owed.collect::<String>();
         let words = words + if case.is_job() { typed } else { "" };
         let words = words + if case.is_sealed("journal") { blind } else { "" };
         let facts = format!("every retry gets {}", answer.status());
@@ -329,6 +385,7 @@ impl Desk {
         Ok(Ruling {
             decision,
             facts,
+            denials: Vec::new(),
             results: Vec::new(),
             not_done: Vec::new(),
             happened: Vec::new(),
@@ -346,37 +403,36 @@ impl Desk {
         let record = &case.record;
         // At least as long as the route keeps its keys.
         let retention = record.expires_at.duration_since(record.created_at).unwrap_or(Policy::RETENTION);
-        let (mut tries, mut may_be_written) = (0, false);
+        // The first error after which the decision may be written. A later one would say that nothing was.
+        let (mut tries, mut unknown) = (0, None);
         loop {
             let Err(error) = self.store.records().resolve(record, &ruling.decision, decided, retention).await
             else {
                 return Ok(());
             };
             tries += 1;
-            may_be_written |= error.kind() == StoreErrorKind::Unknown;
             match error.kind() {
                 StoreErrorKind::ClaimLost => {
                     let last = self.last_decision(case).await;
                     // After a lost reply, a request may have gone on behind this decision.
                     let is_this = last.as_ref().is_some_and(|it| it.decided == *decided && it.at >= case.now);
-                    return match (may_be_written, is_this) {
-                        (true, true) => Ok(()),
-                        (true, false) => Err(Refused::Unknown(error)),
-                        (false, _) => Err(moved(case, last)),
+                    return match unknown {
+                        Some(_) if is_this => Ok(()),
+                        Some(error) => Err(Refused::Unknown(error)),
+                        None => Err(moved(case, last)),
                     };
                 }
                 StoreErrorKind::Invalid => return refused(error.to_string()),
-                StoreErrorKind::Unavailable | StoreErrorKind::Unknown if tries < TRIES => {
-                    sleep(PAUSE * 2_u32.pow(tries)).await;
-                }
-                StoreErrorKind::TooLate
-                | StoreErrorKind::Unavailable
-                | StoreErrorKind::Unknown
-                | StoreErrorKind::Corrupt
-                | _ => {
-                    return Err(if may_be_written { Refused::Unknown(error) } else { error.into() });
+                StoreErrorKind::Unknown => unknown = unknown.or(Some(error)),
+                StoreErrorKind::Unavailable if tries < TRIES => {}
+                StoreErrorKind::TooLate | StoreErrorKind::Unavailable | StoreErrorKind::Corrupt | _ => {
+                    return Err(unknown.map_or_else(|| error.into(), Refused::Unknown));
                 }
             }
+            if let Some(error) = unknown.take_if(|_| tries >= TRIES) {
+                return Err(Refused::Unknown(error));
+            }
+            sleep(PAUSE * 2_u32.pow(tries)).await;
         }
     }
 

@@ -182,10 +182,23 @@ impl Orders {
             match written {
                 Ok(()) => given.changed.push(case.name()),
                 Err(error) if error.kind() == ErrorKind::ClaimLost => given.running.push(case.name()),
+                // An order takes several calls, so an earlier one may have written it.
+                Err(error) if matches!(error.kind(), ErrorKind::Unknown | ErrorKind::Unavailable) => {
+                    warn!(%error, operation = case.name(), "the database failed while an order was sent");
+                    given.problems.push(format!("{}: {}", case.name(), self.unknown()));
+                }
                 Err(error) => given.problems.push(format!("{}: {error}", case.name())),
             }
         }
         given
+    }
+
+    const fn unknown(&self) -> &'static str {
+        if self.stop {
+            "the database failed, so it may or may not be stopped, and the log lacks the stop. It is safe to stop it again"
+        } else {
+            "the database failed, so it may or may not be given back, and the log lacks the retry. Look at it again"
+        }
     }
 
     /// Warns that the stop of an account does not cover its queued jobs. It counts them for at most five seconds,
@@ -231,7 +244,8 @@ impl Orders {
             named("Running, and not changed", running),
         ];
         let mut lines: Vec<_> = lines.into_iter().flatten().collect();
-        lines.extend(problems.iter().map(|problem| format!("Failed: {problem}.")));
+        let outcome = |problem: &String| if problem.ends_with(self.unknown()) { "Unknown" } else { "Failed" };
+        lines.extend(problems.iter().map(|problem| format!("{}: {problem}.", outcome(problem))));
         if lines.is_empty() {
             lines.push("No operation of exactly this account or job is open.".to_owned());
         }

@@ -153,10 +153,9 @@ async fn handle(mut op: Operation, route: &str, story: Story, invoice: u32) -> R
             (201, Some(if invoice < 2000 { "ch_3QK1".to_owned() } else { format!("ch_{invoice}") }))
         }
     };
-    let euros = if invoice < 600 { 25 } else { 5 + invoice * 13 % 180 };
     let name = EffectName::from(if is_refund { "refund" } else { "charge" });
     let call = async |_| result.ok_or_else(|| io::Error::other("the call timed out").into());
-    let name = name.reference(format!("invoice {invoice}, {euros} EUR"));
+    let name = name.reference(format!("INV-{invoice}"));
     let result: String = op.effect(name, Effect::at_most_once(), call).await?;
     Ok(op.complete(StoredResponse::json(status, &result)?).await?)
 }

@@ -40,6 +40,8 @@ pub enum Badge {
     Completed,
     /// It has a response, but has given up a call.
     CompletedWithoutCall,
+    /// It has a response, but a call may have happened of which the handler has no result.
+    CompletedWithOpenCall,
     Cancelled,
     Free,
     NotKept,
@@ -61,7 +63,7 @@ impl Badge {
             Self::Blocked => "blocked",
             Self::Abandoned => ABANDONED,
             Self::Running => "running",
-            Self::Completed | Self::CompletedWithoutCall => "completed",
+            Self::Completed | Self::CompletedWithoutCall | Self::CompletedWithOpenCall => "completed",
             Self::Cancelled => "cancelled",
             Self::Free => "free",
             Self::NotKept => "answered, not kept",
@@ -85,7 +87,12 @@ impl Badge {
             Self::CompletedWithoutCall | Self::Free | Self::NotDone | Self::Scheduled | Self::Cancelled => {
                 "plain"
             }
-            Self::Abandoned | Self::NotKept | Self::NeedsRetry | Self::Failed | Self::Failing => "warn",
+            Self::CompletedWithOpenCall
+            | Self::Abandoned
+            | Self::NotKept
+            | Self::NeedsRetry
+            | Self::Failed
+            | Self::Failing => "warn",
         }
     }
 }

@@ -52,13 +52,4 @@ impl CaseFile {
             .map(call)
             .collect()
     }
-
-    /// Says in a list that such calls exist.
-    pub(crate) fn unsettled_note(&self) -> Option<String> {
-        match &self.unsettled_calls(false)[..] {
-            [] => None,
-            [call] => Some(format!("{} may have happened", call.label)),
-            calls => Some(format!("{} calls may have happened", calls.len())),
-        }
-    }
 }

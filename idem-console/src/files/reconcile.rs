@@ -14,6 +14,7 @@ mod excerpt;
 mod findings;
 mod left_out;
 mod misreadings;
+mod other_tries;
 mod others;
 mod piles;
 mod plan;
@@ -36,6 +37,7 @@ use crate::{
         batch::{Proposal, named},
         problem::Problem,
         result_shape::Known,
+        ruling::Terms,
     },
     files::sheet::{Row, Sheet},
     text::escape::label,
@@ -46,6 +48,7 @@ use columns::Columns;
 use findings::findings;
 use left_out::LeftOut;
 use misreadings::{absent_statuses, results_without_brackets};
+use other_tries::LeftOutRow;
 use others::Others;
 use piles::Reasons;
 pub use plan::Plan;
@@ -78,7 +81,7 @@ struct File<'a> {
 struct Read<'a> {
     said: Rows<'a>,
     unmatched: Vec<&'a Row>,
-    overruled: Vec<(Call<'a>, &'a Row)>,
+    overruled: Vec<LeftOutRow<'a>>,
     left_out: LeftOut,
     others: Others,
     known: Known,
@@ -145,11 +148,10 @@ impl Desk {
         progress: Progress<'_>,
     ) -> Result<Read<'a>, Refused> {
         let (mut unusable, mut warnings, mut known) = (Remarks::default(), Remarks::default(), Known::new());
-        let Sorted { mut said, unmatched, overruled } =
-            plan.read(key, columns, reading, calls, &mut unusable);
+        let Sorted { mut said, unmatched, left_out } = plan.read(key, columns, reading, calls, &mut unusable);
         plan.warnings.extend(plan.shared_results());
-        self.refuse_other_results(calls, &mut said, columns, reading.any_shape, &mut known, &mut warnings)
-            .await;
+        self.read_results(calls, &mut said, columns, reading.any_shape, &mut known, &mut warnings).await;
+        let overruled = other_tries::weigh(left_out, &mut said, (calls, key), columns, reading);
         let mut comparison = Comparison::of(&said, columns, key);
         let left_out = LeftOut::of(columns, key, reading, cases, &mut comparison.others);
         let unread = self.read_others(&mut comparison.others, cases, progress).await?;
@@ -192,7 +194,8 @@ impl Desk {
         let File { calls, columns, reading, .. } = file;
         let mut reasons = Reasons::new();
         let findings = findings(calls, &read.said, columns, reading, &mut plan.problems, &mut reasons);
-        let (mut proposals, refusals) = self.propose(findings, reading.any_shape, &mut read.known).await;
+        let terms = Terms { any_shape: reading.any_shape, has_new_keys: false, are_read: true };
+        let (mut proposals, refusals) = self.propose(findings, terms, &mut read.known).await;
         plan.problems.extend(refusals.problems());
         reasons.extend(refusals.reasons());
         let twins =
@@ -205,11 +208,9 @@ impl Desk {
             false
         });
         let decided: HashSet<_> = proposals.iter().map(|it| it.case.record.operation).collect();
-        for &(call, row) in &read.overruled {
-            if calls.case(call).is_some_and(|case| decided.contains(&case.record.operation)) {
-                let shown = columns.line(row, reading);
-                plan.warnings
-                    .push(format!("row {} is left out, and its call is made again: {shown}", row.number));
+        for row in &read.overruled {
+            if calls.case(row.call).is_some_and(|case| decided.contains(&case.record.operation)) {
+                row.warn(columns, reading, &mut plan.warnings, &mut read.warnings);
             }
         }
         plan.warnings.extend(mem::take(&mut read.warnings).problems().map(|it| it.to_string()));

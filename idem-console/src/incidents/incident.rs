@@ -11,7 +11,10 @@ use idem_core::{admin::Notes, store::OperationId};
 use super::trouble::Trouble;
 use crate::{
     CaseFile,
-    desk::case::failure,
+    desk::{
+        call_state::{self, CallState},
+        case::failure,
+    },
     text::{
         error_pattern::Pattern,
         format::clipped,
@@ -91,9 +94,9 @@ impl Work {
 
 impl Tally {
     pub(super) fn of(case: &CaseFile) -> Self {
-        let open = case.open();
-        let mut finished: Vec<_> =
-            case.effects().into_iter().filter_map(|it| it.result.and(Some(it.name))).collect();
+        let all = case.calls();
+        let (open, mut finished) =
+            (call_state::named(&all, CallState::is_open), call_state::named(&all, CallState::has_result));
         // The last ones are named, in the order of their start.
         let named = finished.len().min(EFFECTS);
         finished.rotate_right(named);

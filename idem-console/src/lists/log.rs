@@ -15,7 +15,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::operations::{Line, cursor, cursor_text};
-use crate::{Desk, Refused, utc};
+use crate::{Desk, Refused, desk::job_names::job_of_record, text::stored_error::is_operation_name, utc};
 
 /// The filters of the log. An empty text filters nothing.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +45,9 @@ pub struct LogLine {
     /// What was done, as the rest of a sentence that begins with the person.
     pub words: String,
     pub reference: Option<String>,
+    /// That reference for people, with the number of the others.
+    #[serde(skip)]
+    pub references: Option<String>,
     /// The reason without the findings, which `words` has.
     #[serde(skip)]
     pub reason: String,
@@ -124,14 +127,17 @@ impl Desk {
         for subject in &query.subjects {
             operations.extend(self.operation_with_entries(subject).await?);
         }
-        let is_compared = !query.subjects.is_empty() && operations.is_empty();
+        // A name has no index, so the newest entries of all operations are compared with it.
+        let has_name = query.subjects.iter().any(|it| is_operation_name(it));
+        let is_compared = has_name || !query.subjects.is_empty() && operations.is_empty();
         filter.limit = if is_compared { COMPARED } else { limit.saturating_add(1) };
         if !query.cursor.is_empty() {
             let (at, id) =
                 cursor(&query.cursor).ok_or(Invalid::new("cursor", "one that the log has given"))?;
             filter.before = (at, Uuid::from_bytes(id.to_bytes()));
         }
-        let (entries, mut warnings) = self.entries_of(&operations, filter.clone()).await?;
+        let (entries, mut warnings) =
+            self.entries_of(if is_compared { &[] } else { &operations }, filter.clone()).await?;
         let mut entries = filter.select(entries);
         let mut next = entries.last().filter(|_| entries.len() >= filter.limit as usize).map(cursor_of);
         let is_cut_short = is_compared && next.is_some();
@@ -140,7 +146,10 @@ impl Desk {
                 it.key.as_ref().is_some_and(|key| key.name() == *subject)
                     || it.subject.contains(&format!("(message {subject})"))
             };
-            entries.retain(|it| query.subjects.iter().any(|subject| is_about(it, subject)));
+            entries.retain(|it| {
+                it.operation.is_some_and(|operation| operations.contains(&operation))
+                    || query.subjects.iter().any(|subject| is_about(it, subject))
+            });
         }
         if entries.len() > limit as usize {
             entries.truncate(limit as usize);
@@ -148,9 +157,10 @@ impl Desk {
         }
         remove_explained_notes(&mut entries);
         self.remember(entries.iter().filter_map(|it| it.operation.zip(it.key.clone())));
-        let references = self.references(&entries).await?;
+        let operations = self.operations_of(&entries).await?;
         let line = |entry: &LogEntry| {
             let (words, reason) = words(entry);
+            let operation = entry.operation.and_then(|it| operations.get(&it));
             LogLine {
                 at: utc(&entry.place().0),
                 name: entry.key.as_ref().map(KeyId::name),
@@ -159,7 +169,8 @@ impl Desk {
                 by: entry.decided.by().to_owned(),
                 why: entry.decided.reason().to_owned(),
                 words,
-                reference: entry.operation.and_then(|it| references.get(&it)?.clone()),
+                reference: operation.and_then(|it| it.first_reference.clone()),
+                references: operation.and_then(|it| it.reference.clone()),
                 reason: reason.to_owned(),
                 cursor: cursor_of(entry),
             }
@@ -232,11 +243,17 @@ impl Desk {
         }
     }
 
-    /// Reads the references of those operations that still have their record.
-    async fn references(
-        &self,
-        entries: &[LogEntry],
-    ) -> Result<HashMap<OperationId, Option<String>>, Refused> {
+    /// Returns the newest actions on queued jobs. Such an entry has the job's key, but may have no operation.
+    pub(crate) async fn actions_on_jobs(&self) -> Result<Vec<LogEntry>, Refused> {
+        let mut filter = LogFilter::default();
+        filter.limit = COMPARED;
+        let (mut actions, _) = self.list_actions(&filter).await?;
+        actions.retain(|it| it.key.as_ref().and_then(job_of_record).is_some());
+        Ok(actions)
+    }
+
+    /// Reads those operations that still have their record.
+    async fn operations_of(&self, entries: &[LogEntry]) -> Result<HashMap<OperationId, Line>, Refused> {
         let keys: HashMap<_, _> = entries.iter().filter_map(|it| it.operation.zip(it.key.as_ref())).collect();
         let mut records = Vec::new();
         for (operation, key) in keys {
@@ -247,7 +264,7 @@ impl Desk {
             }
         }
         let cases = self.cases(records).await?;
-        Ok(cases.iter().map(|case| (case.record.operation, Line::of(case).reference)).collect())
+        Ok(cases.iter().map(|case| (case.record.operation, Line::of(case))).collect())
     }
 }
 

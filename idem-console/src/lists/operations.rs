@@ -2,6 +2,7 @@
 
 use std::{
     cmp::Reverse,
+    collections::HashSet,
     time::{Duration, SystemTime},
 };
 
@@ -17,7 +18,10 @@ use uuid::Uuid;
 
 use crate::{
     CaseFile, Desk, Refused, Summary,
-    desk::states::{ABANDONED, Badge},
+    desk::{
+        call_state::{CallState, named},
+        states::{ABANDONED, Badge},
+    },
     text::{
         escape::{label, route_words},
         format::clipped,
@@ -61,10 +65,15 @@ pub struct Line {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     #[serde(skip)]
+    pub(crate) first_reference: Option<String>,
+    /// That reference for people, with the number of the others.
+    #[serde(skip)]
     pub reference: Option<String>,
-    /// Says that a call may have happened although the operation has a response.
+    /// Says that a call may have happened for which nobody can give a finding.
     #[serde(skip)]
     pub unsettled: Option<String>,
+    #[serde(skip)]
+    pub(crate) owes_void: bool,
     /// The name of another operation with the same request, if the list was searched for one.
     #[serde(skip)]
     pub twin: Option<String>,
@@ -167,15 +176,17 @@ pub(super) fn cursor_text((time, operation): (SystemTime, OperationId)) -> Strin
     format!("{nanos}-{}", Uuid::from_bytes(operation.to_bytes()).simple())
 }
 
-/// The reference of the first open effect, or else of the last one with a result, or else of the last refused call.
+/// The reference of the first open effect, or else of the first one with a result, or else of the first refused call.
+/// A later one is often the id of an earlier result, as that of a refund is.
 pub(crate) fn reference(case: &CaseFile) -> Option<String> {
-    recorded_reference(case).or_else(|| references(case).pop())
+    let all = Notes::references(&case.record);
+    recorded_reference(&all, &case.calls()).or(all.first().map(|(_, it)| it)).cloned()
 }
 
-fn recorded_reference(case: &CaseFile) -> Option<String> {
-    let (notes, effects) = (Notes::of(&case.record), case.effects());
-    let open = effects.iter().filter(|effect| effect.result.is_none());
-    open.chain(effects.iter().rev()).find_map(|effect| notes.reference(&effect.name)).map(ToOwned::to_owned)
+fn recorded_reference<'a>(all: &'a [(String, String)], calls: &[(String, CallState)]) -> Option<&'a String> {
+    let of = |name: &String| all.iter().find(|(it, _)| it == name).map(|(_, reference)| reference);
+    let open = calls.iter().filter(|(_, state)| state.is_open());
+    open.chain(calls).find_map(|(name, _)| of(name))
 }
 
 /// The references of all its calls, whatever became of them.
@@ -197,17 +208,30 @@ fn cause(case: &CaseFile) -> Option<String> {
 impl Line {
     /// Makes the line of an operation.
     pub fn of(case: &CaseFile) -> Self {
-        let (reference, has_ended) = (reference(case), case.record.state.ended_at().is_some());
-        let of_unsettled_call = case.unsettled_calls(false).into_iter().find_map(|it| it.reference);
+        let (calls, all) = (case.calls(), Notes::references(&case.record));
+        let (unsettled, owed) = (case.unsettled_calls(false), named(&calls, |it| it == CallState::VoidOwed));
+        let recorded = recorded_reference(&all, &calls);
+        let any = recorded.or(all.first().map(|(_, it)| it));
+        let first = unsettled.iter().find_map(|it| it.reference.as_ref()).or(any);
+        let others = all.iter().map(|(_, it)| it).collect::<HashSet<_>>().len().saturating_sub(1);
+        let open: Vec<_> =
+            owed.iter().map(|it| label(it)).chain(unsettled.iter().map(|it| it.label.clone())).collect();
         Self {
             summary: case.summary(),
             blocked: case.is_blocked(),
-            reference: of_unsettled_call.or_else(|| reference.clone()),
-            reference_in_json: if has_ended { recorded_reference(case) } else { reference },
-            given_up: case.given_up(),
+            first_reference: first.cloned(),
+            reference: first
+                .map(|it| if others > 0 { format!("{it} and {others} more") } else { it.clone() }),
+            reference_in_json: if case.record.state.ended_at().is_some() { recorded } else { any }.cloned(),
+            given_up: named(&calls, |it| it == CallState::GivenUp),
             account: None,
             key: None,
-            unsettled: case.unsettled_note(),
+            unsettled: match &open[..] {
+                [] => None,
+                [call] => Some(format!("{call} may have happened")),
+                calls => Some(format!("{} calls may have happened", calls.len())),
+            },
+            owes_void: !owed.is_empty(),
             twin: None,
             request: (!case.record.is_tombstone())
                 .then_some((case.record.fingerprint, case.record.created_at)),

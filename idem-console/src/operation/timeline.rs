@@ -134,9 +134,14 @@ impl Desk {
         }
         let mut filter = LogFilter::default();
         filter.operation = Some(record.operation);
-        let actions = self.list_actions(&filter).await?.0.into_iter().rev();
+        let mut actions = self.list_actions(&filter).await?.0;
+        if case.is_job() {
+            let is_earlier =
+                |it: &LogEntry| it.key.as_ref() == Some(&record.id) && it.operation != filter.operation;
+            actions.extend(self.actions_on_jobs().await?.into_iter().filter(is_earlier));
+        }
         let decisions = decisions.into_iter().map(|it| LogEntry::of_decision(record.id.clone(), it));
-        let mut entries = decisions.chain(actions).collect();
+        let mut entries = decisions.chain(actions.into_iter().rev()).collect();
         log::remove_explained_notes(&mut entries);
         events.extend(entries.iter().map(Event::of));
         events.sort_by_key(|event| event.at);

@@ -1,9 +1,11 @@
 //! Finds what a person means by the filter of the log.
 
+use std::collections::BTreeSet;
+
 use uuid::Uuid;
 
 use super::matches::{Matches, Reason};
-use crate::{Desk, Refused, text::stored_error::is_operation_name};
+use crate::{CaseFile, Desk, Refused, text::stored_error::is_operation_name};
 
 impl Desk {
     /// Turns what the columns of the log show, or a key, into subjects that an address may have. An order may have
@@ -21,10 +23,18 @@ impl Desk {
                 found.cases.iter().filter(|it| matches!(found.reason(it), Some(Reason::Name | Reason::Key))),
             );
         }
-        if !cases.is_empty() {
-            return Ok(cases.iter().map(|case| case.record.operation.to_string()).collect());
+        // An action on a job that has not begun has no operation, so the entries of a job are found by its name.
+        let subject =
+            |case: &&CaseFile| if case.is_job() { case.name() } else { case.record.operation.to_string() };
+        let mut subjects: Vec<_> = cases.iter().map(subject).collect();
+        let keys = self.actions_on_jobs().await?.into_iter().filter_map(|entry| entry.key);
+        let names: BTreeSet<_> =
+            keys.filter(|id| id.key().as_str() == text.trim()).map(|id| id.name()).collect();
+        let is_new = |name: &String| cases.iter().all(|case| case.name() != *name);
+        subjects.extend(names.into_iter().filter(is_new));
+        if !subjects.is_empty() {
+            return Ok(subjects);
         }
-        // The entries of a job without a record have only its name.
         let id = Uuid::try_parse(text.trim()).ok().map(|id| id.to_string());
         let name = Some(text.trim().to_ascii_lowercase()).filter(|it| is_operation_name(it));
         Ok(vec![id.or(name).ok_or_else(|| Refused::NotFound(text.to_owned()))?])

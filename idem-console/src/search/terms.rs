@@ -73,7 +73,9 @@ pub(super) fn choices(text: &str) -> Vec<String> {
         }
         for word in line.split(is_between) {
             choices.push(bare(word).to_owned());
-            let parts = word.split(['/', '?', '&', ':', '|']).map(bare);
+            // A reference may be `#5501` or `5501`.
+            choices.extend(word.split('#').skip(1).map(|number| format!("#{}", bare(number))));
+            let parts = word.split(['/', '?', '&', ':', '|', '#']).map(bare);
             choices.extend(parts.map(|part| percent_decode_str(part).decode_utf8_lossy().into_owned()));
         }
     }

@@ -65,13 +65,30 @@ pub(crate) fn is_like(earlier: &str, new: &str) -> bool {
     is_id(new) && has_form_of(earlier, new)
 }
 
+/// Whether a word has the prefix and the form of an earlier id, as `re_gHwKcRtMyb` has. The form alone proves nothing,
+/// since `declined` has that of `k7m2x9qp`.
+pub(crate) fn has_prefix_of(earlier: &str, new: &str) -> bool {
+    prefix(new).is_some() && can_be_id(new) && has_form_of(earlier, new)
+}
+
+/// Whether a word could be an id of the same kind, which has no digit by chance.
+pub(crate) fn is_spelled_like(earlier: &str, new: &str) -> bool {
+    let has_case = |is_case: fn(char) -> bool| earlier.contains(is_case) || !new.contains(is_case);
+    earlier.len() == new.len()
+        && can_be_id(new)
+        && has_form_of(earlier, new)
+        && has_case(char::is_uppercase)
+        && has_case(char::is_lowercase)
+}
+
+/// Such as `ch`. The start of a UUID is longer.
+fn prefix(id: &str) -> Option<&str> {
+    let (start, _) = id.split_once(['_', '-'])?;
+    (start.len() < 8 && start.bytes().all(|it| it.is_ascii_alphabetic())).then_some(start)
+}
+
 /// Whether an id has the prefix and the alphabet of an earlier one, and about its length.
 pub(crate) fn has_form_of(earlier: &str, new: &str) -> bool {
-    // Such as `ch`. The start of a UUID is longer.
-    fn prefix(id: &str) -> Option<&str> {
-        let (start, _) = id.split_once(['_', '-'])?;
-        (start.len() < 8 && start.bytes().all(|it| it.is_ascii_alphabetic())).then_some(start)
-    }
     let is_number = earlier.bytes().all(|it| it.is_ascii_digit());
     let is_usual = |it: char| {
         it.is_ascii_digit() || earlier.contains(it) || !is_number && (it.is_alphabetic() || "_-".contains(it))

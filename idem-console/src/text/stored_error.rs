@@ -51,11 +51,21 @@ impl<'a> Cause<'a> {
         let has_whole_name = self.name.is_some_and(|name| text.starts_with(name));
         // The job's caller sees this text. A part of it that ends early in the cause would select many jobs.
         let whole_error = self.name.and(self.stored.split_once(": ")).map(|(_, error)| error);
-        self.text.contains(text)
+        has_part(self.text, text)
             || whole_error == Some(text)
-            || self.grouped().contains(text)
-            || (has_whole_name && self.stored.starts_with(text))
+            || has_part(&self.grouped(), text)
+            || (has_whole_name && self.stored.starts_with(text) && has_part(self.stored, text))
     }
+}
+
+/// Ignores ASCII case, and takes no part of a number, so that `code 3` does not select `code 35`.
+fn has_part(error: &str, part: &str) -> bool {
+    let (error, part) = (error.to_ascii_lowercase(), part.to_ascii_lowercase());
+    let is_in_number = |at: usize| {
+        let (before, after) = error.split_at(at);
+        before.ends_with(|it: char| it.is_ascii_digit()) && after.starts_with(|it: char| it.is_ascii_digit())
+    };
+    error.match_indices(&part).any(|(at, _)| !is_in_number(at) && !is_in_number(at + part.len()))
 }
 
 /// The filter `--error`, which counts the messages that it cannot judge.

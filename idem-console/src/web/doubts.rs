@@ -22,11 +22,15 @@ use crate::{
     decisions::{
         batch::{Findings, Proposal, titled},
         result_shape::{CAVEATS, Known},
+        ruling::Terms,
     },
-    desk::case::both_forms,
+    desk::case::{both_forms, shape},
     incidents::{Incident, Trouble},
     lists::operations::Line,
-    text::{escape::label, provider_ids::is_id},
+    text::{
+        escape::label,
+        provider_ids::{ids_in, is_id},
+    },
 };
 
 /// How many operations one page offers.
@@ -199,18 +203,22 @@ impl Preview {
         self.proposals.iter().filter(|it| it.repeats() == repeats).collect()
     }
 
-    /// One result for each status, which stays in view when the others are folded.
-    pub(super) fn examples(&self) -> BTreeMap<&str, &str> {
+    /// What stays in view when the results are folded: each status with each shape of its results, and each result that
+    /// has no id, such as that of a decline. Each has one example, and its number of rows.
+    pub(super) fn examples(&self) -> Vec<(&str, &str, usize)> {
         let mut examples = BTreeMap::new();
         for proposal in self.pile(false) {
             for (effect, status) in &proposal.statuses {
-                let result = proposal.ruling.results.iter().find(|(it, _)| it == effect);
-                if let Some((_, result)) = result {
-                    examples.entry(status.as_str()).or_insert(result.as_str());
-                }
+                let Some((_, result)) = proposal.ruling.results.iter().find(|(it, _)| it == effect) else {
+                    continue;
+                };
+                let json = serde_json::from_str(result).unwrap_or_default();
+                let has_id = !ids_in(&json).is_empty();
+                let kind = (has_id, status, if has_id { shape(&json) } else { result.clone() });
+                examples.entry(kind).or_insert((status.as_str(), result.as_str(), 0)).2 += 1;
             }
         }
-        examples
+        examples.into_values().collect()
     }
 
     /// Whether the findings come from a file.
@@ -302,7 +310,8 @@ pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): For
         }
     }
     let any_shape = is_confirmed || by_name.contains_key("any shape");
-    let (proposals, refusals) = frame.desk.propose(all, any_shape, &mut Known::new()).await;
+    let terms = Terms { any_shape, has_new_keys: false, are_read: is_confirmed };
+    let (proposals, refusals) = frame.desk.propose(all, terms, &mut Known::new()).await;
     problems.extend(refusals.problems().map(|it| it.to_string()));
     if !is_confirmed {
         let warnings = frame.desk.twins_of(&proposals).await;

@@ -138,7 +138,7 @@ pub(super) async fn act(
             facts,
             fields,
             button,
-            asks_why: true,
+            why: Some(String::new()),
             typed: Fields::new(),
         }));
     }

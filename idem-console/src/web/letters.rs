@@ -89,10 +89,14 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(fields): Form<F
     let action =
         if field(&fields, "action") == Some("discard") { JobAction::Discard } else { JobAction::Retry };
     // Exactly the messages that the person has seen or ticked.
-    let (ids, fields): (Fields, Fields) = fields.into_iter().partition(|(name, _)| name == "ids");
-    let ids: Vec<_> = ids.iter().flat_map(|(_, ids)| ids.split(' ')).map(ToOwned::to_owned).collect();
-    if ids.is_empty() {
+    let (ids, fields) = take_ids(fields, "ids");
+    let (offered, mut fields) = take_ids(fields, "offered");
+    if ids.is_empty() && offered.is_empty() {
         return refused("Tick at least one error.").or_page(&frame);
+    }
+    if ids.is_empty() {
+        fields.retain(|(name, _)| name != "confirmed");
+        return confirm(frame, action, &offered, fields).await;
     }
     if field(&fields, "confirmed").is_none() {
         return confirm(frame, action, &ids, fields).await;
@@ -106,7 +110,16 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(fields): Form<F
     Ok(done::redirect(&frame, "letters", action, done.or_page(&frame)?))
 }
 
-async fn confirm(frame: Frame, action: JobAction, ids: &[String], fields: Fields) -> Page {
+/// Returns the messages in the fields of this name, and the other fields.
+fn take_ids(fields: Fields, name: &str) -> (Vec<String>, Fields) {
+    let (ids, others): (Fields, Fields) = fields.into_iter().partition(|(it, _)| it == name);
+    (ids.iter().flat_map(|(_, ids)| ids.split(' ')).map(ToOwned::to_owned).collect(), others)
+}
+
+async fn confirm(frame: Frame, action: JobAction, ids: &[String], mut fields: Fields) -> Page {
+    // Only a confirmation that comes back without a tick has its reason already.
+    let why = fields.extract_if(.., |(name, _)| name == "why").next().map(|(_, why)| why);
+    fields.push(("offered".to_owned(), ids.join(" ")));
     let Selection { mut groups, mut notes, letters } =
         Selection::of(&frame.desk, action, ids).await.or_page(&frame)?;
     if letters.is_empty() {
@@ -115,8 +128,8 @@ async fn confirm(frame: Frame, action: JobAction, ids: &[String], fields: Fields
     let errors_differ = groups.len() > 1;
     // A person may overlook one error among several, and only a deletion cannot be made up for.
     let is_ticked = !(errors_differ && action == JobAction::Discard);
-    // With an id in each error, the filter has made the choice that the boxes cannot offer.
-    let is_one_box = groups.len() > BOXES && field(&fields, "filtered").is_some();
+    // The filter has made the choice. With an id in each error, each message would need its own tick.
+    let is_one_box = errors_differ && field(&fields, "filtered").is_some();
     let rest = groups.split_off(if is_one_box { 0 } else { groups.len().min(BOXES) });
     let of_one =
         |it: SameError| Tickbox { ids: it.ids.join(" "), label: it.sentence, is_ticked, members: Vec::new() };
@@ -128,6 +141,7 @@ async fn confirm(frame: Frame, action: JobAction, ids: &[String], fields: Fields
         let members = rest.into_iter().map(|it| it.sentence).collect();
         boxes.push(Tickbox { ids: ids.join(" "), label, is_ticked, members });
     }
+    notes.splice(..0, why.as_ref().map(|_| "Nothing was ticked, so nothing was changed".to_owned()));
     notes.extend(frame.desk.warning_of_log().await);
     let facts = notes.into_iter().map(|note| ("Warning", note + ".")).collect();
     let groups = causes(&letters, &JobNames::default());
@@ -144,7 +158,7 @@ async fn confirm(frame: Frame, action: JobAction, ids: &[String], fields: Fields
         fields,
         boxes,
         button,
-        asks_why: true,
+        why: Some(why.unwrap_or_default()),
         typed: Fields::new(),
     }))
 }

@@ -16,7 +16,10 @@ use super::{
 };
 use crate::{
     CaseFile, CaseReport, Choice, Condition, Desk, Details, Refused, Ruling,
-    decisions::ruling::resumes,
+    decisions::{
+        result_shape::Known,
+        ruling::{Terms, resumes},
+    },
     desk::{job_names::job_of_record, search_result::Found, states::Badge},
     jobs::JobLine,
     lists::operations::Line,
@@ -155,10 +158,7 @@ async fn decide(frame: Frame, id: &str, mut fields: Fields) -> Page {
         // The next form has the results as they were read now.
         for (effect, result) in &ruling.results {
             fields.retain(|(name, _)| *name != format!("result {effect}"));
-            fields.extend([
-                (format!("result {effect}"), result.clone()),
-                ("any shape".to_owned(), "yes".to_owned()),
-            ]);
+            fields.push((format!("result {effect}"), result.clone()));
         }
         let question = format!("Decide about {}?", Line::of(&case).title());
         let mut facts = Vec::from_iter(case.record.route().map(|route| ("Route", route_words(&route))));
@@ -185,7 +185,7 @@ async fn decide(frame: Frame, id: &str, mut fields: Fields) -> Page {
             facts,
             fields,
             button: "Decide",
-            asks_why: false,
+            why: None,
             typed,
         }));
     }
@@ -219,5 +219,8 @@ async fn ruling(desk: &Desk, case: &CaseFile, fields: &Fields) -> Result<Ruling,
             findings.push((effect.to_owned(), (outcome == "happened").then(|| result.to_owned())));
         }
     }
-    desk.settle(case, &findings, field(fields, "any shape").is_some()).await
+    let are_read = field(fields, "confirmed").is_some();
+    let terms =
+        Terms { any_shape: are_read || field(fields, "any shape").is_some(), has_new_keys: false, are_read };
+    desk.settle_among(case, &findings, terms, &mut Known::new()).await
 }

@@ -148,8 +148,8 @@ pub(super) struct Confirm {
     /// The messages to choose from.
     pub(super) boxes: Vec<Tickbox>,
     pub(super) button: &'static str,
-    /// Whether the reason is asked for here, since no form before has done that.
-    pub(super) asks_why: bool,
+    /// The text in the field for the reason, unless a form before has asked for that.
+    pub(super) why: Option<String>,
     /// What the person has typed into the form before, which gets it back.
     pub(super) typed: Fields,
 }

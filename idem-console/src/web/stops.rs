@@ -60,7 +60,7 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
             facts,
             fields,
             button,
-            asks_why: false,
+            why: None,
             typed,
         }));
     }

@@ -48,9 +48,9 @@ async fn the_pages_of_the_list_have_every_operation_that_the_chart_counts() {
 async fn a_row_leads_with_its_reference_and_an_open_one_has_its_cause() {
     let (app, _) = console().await;
     for (path, texts) in [
-        ("/doubts", ["><bdi>invoice 501, 25 EUR</bdi></a>", "the call timed out"]),
+        ("/doubts", ["><bdi>INV-501</bdi></a>", "the call timed out"]),
         ("/operations?state=blocked", ["><bdi>POST /charges</bdi></a>", "answered 422"]),
-        ("/operation/order-1041", ["<bdi>invoice 501, 25 EUR</bdi> <span", "<title>Operation"]),
+        ("/operation/order-1041", ["<bdi>INV-501</bdi> <span", "<title>Operation"]),
     ] {
         let page = see(&app, "viewer", path).await;
         assert!(texts.iter().all(|text| page.text.contains(text)), "{path}: {page:?}");

@@ -213,12 +213,12 @@ async fn a_person_sees_what_to_look_for_and_what_is_decided() {
     let (app, desk) = console().await;
     let (path, version) = charge(&desk).await;
     let page = see(&app, "anna", &path).await.text;
-    for part in ["25 EUR", "If your code sent", "proves nothing", "Earlier calls returned <code>string"] {
+    for part in ["INV-50", "If your code sent", "proves nothing", "Earlier calls returned <code>string"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let form = format!("kind=settle&version={version}&outcome+charge=not+done&why=not+listed");
     let asked = send(&app, &[("person", "anna"), OWN], &path, &form).await.text;
-    for part in ["25 EUR", "proves nothing", "<dd>POST /charges", "<dd>not listed"] {
+    for part in ["INV-50", "proves nothing", "<dd>POST /charges", "<dd>not listed"] {
         assert!(asked.contains(part), "{part}: {asked}");
     }
 }
@@ -237,7 +237,7 @@ async fn debug_and_errors_show_no_key_body_or_result() {
     );
     let shown = format!("{all:?} {case:?} {missing} {missing:?}");
     let key = case.provider_key("charge").expect("open").hex();
-    for secret in ["secret", "order-1041", "acct_7", "reservation", "25 EUR", &key] {
+    for secret in ["secret", "order-1041", "acct_7", "reservation", "INV-50", &key] {
         assert!(!shown.contains(secret), "{secret}: {shown}");
     }
 }

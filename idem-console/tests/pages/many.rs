@@ -243,11 +243,11 @@ async fn each_call_is_on_one_of_four_piles_and_one_without_a_row_gets_no_decisio
     );
     let (_, unusable) = page.split_once("2 calls with an unusable row").expect(&page);
     let (unusable, absent) = unusable.split_once("7 calls without a row").expect(&page);
-    for text in ["invoice 609", "row 5: say what the status", "invoice 608", "its rows are left out"] {
+    for text in ["INV-609", "row 5: say what the status", "INV-608", "its rows are left out"] {
         assert!(unusable.contains(text), "{text}: {unusable}");
     }
     assert!(
-        absent.contains("invoice 604") && !absent.contains("<form") && !absent.contains("<input"),
+        absent.contains("INV-604") && !absent.contains("<form") && !absent.contains("<input"),
         "{absent}"
     );
     assert!(page.contains("<details>\n<summary class=\"text\">Columns and other choices"), "{page}");

@@ -66,7 +66,7 @@ def tell_the_demo(it: Browser) -> None:
     it.emulate("setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
     it.see(picture="dark")
     it.emulate("setEmulatedMedia", features=[])
-    settle_one(it, "invoice 501", "ch_3QK9", "abandoned")
+    settle_one(it, "INV-501", "ch_3QK9", "abandoned")
 
     # The payout was made, and nothing was recorded by name.
     show_all(it, "in doubt")
@@ -95,7 +95,7 @@ def tell_the_demo(it: Browser) -> None:
 
     # A fraudulent account is stopped.
     show_all(it, "in doubt")
-    open_row(it, "invoice 502")
+    open_row(it, "INV-502")
     it.press('//summary[contains(., "Stop the worker")]')
     it.write("Why?", "stolen cards")
     it.press('//input[@name="account"]')

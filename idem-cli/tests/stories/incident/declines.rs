@@ -6,6 +6,7 @@ on_both! {
     a_bare_null_is_never_booked_as_text
     two_statuses_with_one_result_get_a_warning
     the_preview_names_the_calls_without_a_row
+    a_decline_stays_in_doubt_if_a_row_of_another_try_is_left_out
 }
 
 async fn a_bare_null_is_never_booked_as_text(incident: Incident) {
@@ -24,15 +25,16 @@ async fn a_bare_null_is_never_booked_as_text(incident: Incident) {
 
     incident.reconcile(file(1), &["--happened=Failed=null", "--any-shape", "--yes"]).await;
     incident.reconcile(file(2), &[r#"--happened=Failed="null""#, "--yes"]).await;
-    assert_eq!([incident.retry(1).await, incident.retry(2).await], [Some(json!(null)), Some(json!("null"))]);
+    assert_eq!([incident.retry(1).await, incident.retry(2).await], [Some(json!(null)), None]);
 }
 
 async fn two_statuses_with_one_result_get_a_warning(incident: Incident) {
     incident.pay(1001, json!("ch_0")).await.expect("paid");
     incident.lose(1..=2).await;
     let file = format!("key,status,id\n{},Paid,ch_1\n{},Failed,ch_2\n", incident.key(1), incident.key(2));
-    for (failed, is_warned) in [("Failed", true), ("Failed=<id>", true), ("Failed=declined", false)] {
-        let said = incident.reconcile(&file, &["--happened=Paid", "--happened", failed, "--dry-run"]).await;
+    for (failed, is_warned) in [("Failed", true), ("Failed=<id>", true), ("Failed=null", false)] {
+        let flags = ["--happened=Paid", "--happened", failed, "--any-shape", "--dry-run"];
+        let said = incident.reconcile(&file, &flags).await;
         let warning = r#"Warning: the statuses "paid", "failed" have the same result, <id>"#;
         assert!(said.code == 0 && said.text.contains(warning) == is_warned, "{failed}: {said:?}");
     }
@@ -44,4 +46,31 @@ async fn the_preview_names_the_calls_without_a_row(incident: Incident) {
     let said = incident.reconcile(&file, &["--happened=Paid", "--dry-run"]).await;
     let absent = format!("1 without a row.\n    no row: {}  invoice 3, 25 EUR\n", Incident::id(3).name());
     assert!(said.text.contains("1 call with an unusable row") && said.text.contains(&absent), "{said:?}");
+}
+
+async fn a_decline_stays_in_doubt_if_a_row_of_another_try_is_left_out(incident: Incident) {
+    let it = incident.with_earlier(["ch_1001", "ch_1002"], 3).await;
+    let null = ["--happened=Failed=null", "--any-shape"];
+    for header in ["key,status,id,sum", "key,status,Charge ID,sum"] {
+        let file = format!("{header}\nK1,Failed,ch_1,25\nK1,Paid,ch_2,25\nK2,Failed,ch_3,25\n");
+        for choice in ["--where=status=Failed", "--ignore=Paid"] {
+            let flags = [&null[..], &[choice]].concat();
+            let cause = r#"row 3: its status "paid" is left out"#;
+            assert_eq!(it.preview(&file, &flags, &[cause]).await, ["null invoice 2"], "{header} {choice}");
+        }
+    }
+
+    // These rows are about one try.
+    let file = "key,status,id\nK1,Received,ch_1\nK1,Failed,ch_1\n";
+    let flags = [&null[..], &["--ignore=Received"]].concat();
+    let warning = r#"Warning: row 2: its status "received" is left out"#;
+    assert_eq!(it.preview(file, &flags, &[warning]).await, ["null invoice 1"]);
+    let flags = [&null[..], &["--where=status=Failed"]].concat();
+    assert_eq!(it.preview(file, &flags, &[]).await, slips::NONE);
+
+    // idem cannot tell a decline with an id from a payment.
+    let file = "key,status,id\nK1,Failed,ch_1\nK1,Paid,ch_2\n";
+    let flags = [r#"--happened=Failed={"Failed":"<id>"}"#, "--any-shape", "--ignore=Paid"];
+    let warning = r#"Warning: row 3: its status "paid" is left out"#;
+    assert_eq!(it.preview(file, &flags, &[warning]).await, ["{Failed:ch_1} invoice 1"]);
 }

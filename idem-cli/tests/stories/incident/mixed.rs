@@ -198,7 +198,7 @@ async fn a_row_that_has_only_a_reference_and_no_id_decides_nothing() {
     let it = Incident::on_sqlite().await;
     it.lose([1]).await;
     let file = export(&[("Refund", "failed", "re_1", 1)]);
-    for meaning in ["--not-done=failed", "--happened=failed=Declined"] {
+    for meaning in ["--not-done=failed", r#"--happened=failed="Declined""#] {
         for filter in [REFUNDS, "--where=Currency=USD", "--all-rows"] {
             let cause = [
                 "row 2: it matches only by its reference and has no id",

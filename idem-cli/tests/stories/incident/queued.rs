@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "a delayed job needs a time of day")]
 
 mod answered;
+mod calls;
 mod cards;
 mod causes;
 mod customers;
@@ -15,6 +16,7 @@ mod model;
 mod operator;
 mod outages;
 mod refused_calls;
+mod results;
 mod searches;
 mod selection;
 mod shop;

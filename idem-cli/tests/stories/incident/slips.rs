@@ -276,7 +276,7 @@ async fn a_rare_variant_is_known_and_one_refusal_stands_once() {
     it.lose(1..=3).await;
     let file = "key,status\nK1,no\nK2,typo\nK3,typo";
     let flags = ["--happened=no=Declined", "--happened=typo=Declind"];
-    assert_eq!(it.preview(file, &flags, &["(row 3), ", "(row 4): the result"]).await, ["Declined invoice 1"]);
+    assert_eq!(it.preview(file, &flags, &["rows 3 to 4: the result is no id"]).await, ["Declined invoice 1"]);
 }
 
 /// Each order with an even number was charged. A file may leave any in doubt, but must not decide one wrongly.

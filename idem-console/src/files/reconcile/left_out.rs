@@ -40,7 +40,7 @@ impl LeftOut {
 }
 
 /// Reads a row as the calls that happened are read, whatever its own status.
-fn ids_of(row: &Row, columns: &Columns<'_>, reading: &Reading) -> Vec<String> {
+pub(super) fn ids_of(row: &Row, columns: &Columns<'_>, reading: &Reading) -> Vec<String> {
     let default = columns.default_result();
     let given = reading.meanings.iter().filter_map(|(_, meaning)| match meaning {
         Meaning::Happened(result) => Some(result),

@@ -1,22 +1,23 @@
-//! Compares the cells that become results with the ids that earlier calls have returned.
+//! Turns the filled template of each row into JSON, and compares its ids with those of earlier calls.
 
 use idem_core::admin::Notes;
-use serde_json::Value;
 
 use super::{Remarks, Rows, calls::Calls, columns::Columns, rows::Said, template::ROUNDED};
-use crate::text::flag::Flag;
 use crate::{
     Desk,
-    decisions::result_shape::{Known, is_scalar},
-    text::provider_ids::{has_form_of, ids_in, is_formatted_number, is_like, values_in},
+    decisions::{
+        result_shape::{Known, is_scalar},
+        result_text::{Entrance, ResultReader},
+    },
+    text::{
+        flag::Flag,
+        provider_ids::{has_form_of, ids_in, is_like, values_in},
+    },
 };
 
-const NO_ID: &str = "the result is no id, unlike the earlier ones; give its status a result of its own, or accept \
-    results of any shape";
-
 impl Desk {
-    /// Refuses each row whose result is a status or a damaged number, and leaves only real ids in the others.
-    pub(super) async fn refuse_other_results(
+    /// Refuses each row whose result is a word or a damaged number. The others get their JSON, and keep only real ids.
+    pub(super) async fn read_results(
         &self,
         calls: &Calls<'_>,
         rows: &mut Rows<'_>,
@@ -38,12 +39,13 @@ impl Desk {
                 let same = known.iter().filter(|((_, name), _)| name == effect);
                 results.extend(same.flat_map(|(_, results)| results.iter().flatten().cloned()));
             }
-            let ids = results.iter().flat_map(ids_in).collect();
-            let values = results.iter().flat_map(values_in).collect();
-            let are_numbers = is_scalar || results.iter().any(Value::is_number);
-            let earlier = Earlier { results, ids, values, are_numbers };
+            let earlier = Earlier {
+                reader: ResultReader { earlier: &results, is_scalar, any_shape, audience: self.audience },
+                ids: results.iter().flat_map(ids_in).collect(),
+                values: results.iter().flat_map(values_in).collect(),
+            };
             for said in rows {
-                if let Err(why) = earlier.compare(said, columns, any_shape, warnings) {
+                if let Err(why) = earlier.read(said, columns, warnings) {
                     said.says = Err(why);
                 }
             }
@@ -52,55 +54,48 @@ impl Desk {
 }
 
 /// What the last calls of an effect have returned.
-struct Earlier {
-    results: Vec<Value>,
+struct Earlier<'a> {
+    reader: ResultReader<'a>,
     /// What looks like an id in them, and what could be one.
     ids: Vec<String>,
     values: Vec<String>,
-    /// Whether one of them, or the recorded type, is a number.
-    are_numbers: bool,
 }
 
-impl Earlier {
+impl Earlier<'_> {
     /// The error says why the row cannot be used.
-    fn compare(
-        &self,
-        said: &mut Said<'_>,
-        columns: &Columns<'_>,
-        any_shape: bool,
-        warnings: &mut Remarks,
-    ) -> Result<(), String> {
+    fn read(&self, said: &mut Said<'_>, columns: &Columns<'_>, warnings: &mut Remarks) -> Result<(), String> {
         let Ok(Some(filled)) = &mut said.says else { return Ok(()) };
-        if filled.may_be_rounded && !any_shape {
+        let (reader, status) = (&self.reader, columns.status_of(said.row));
+        if filled.may_be_rounded && !reader.any_shape {
             return Err(Flag::AnyShape.after(ROUNDED, columns.audience));
         }
-        let text_of = |it: &Value| it.as_str().map_or_else(|| it.to_string(), Into::into);
-        let is_known = self.results.iter().any(|it| text_of(it) == filled.result);
-        let is_vouched = filled.ids.iter().all(|cell| self.ids.iter().any(|it| is_like(it, cell)));
-        if !self.ids.is_empty() && !is_known && !any_shape {
-            if !columns.is_whole(said.row) && !is_vouched {
-                return Err(format!("its result is unlike the earlier ids, and {}", columns.widths.ragged()));
-            }
-            if let Some(other) = filled.ids.iter().find(|it| !filled.takes_for_id(it)) {
-                return Err(Flag::AnyShape
-                    .after(if is_formatted_number(other) { ROUNDED } else { NO_ID }, columns.audience));
-            }
+        let is_vouched = |cell: &String| self.ids.iter().any(|it| is_like(it, cell));
+        if !columns.is_whole(said.row)
+            && !reader.any_shape
+            && !self.ids.is_empty()
+            && !filled.ids.iter().all(|cell| is_vouched(cell) || reader.earlier.iter().any(|it| it == cell))
+        {
+            return Err(format!("its result is unlike the earlier ids, and {}", columns.widths.ragged()));
         }
+
+        let has_ids = filled.is_called_id;
+        let entrance = if filled.has_cells { Entrance::Cell { has_ids } } else { Entrance::Typed(&status) };
+        let json = filled
+            .id_cells
+            .iter()
+            .try_for_each(|it| reader.check_cell(&it.cell, &it.field, it.is_called_id))
+            .and_then(|()| reader.read(&filled.result, entrance));
+        filled.result = json.map_err(|why| format!("the result {why}"))?.get().to_owned();
 
         // What earlier calls have returned more than once is a code, such as that of a decline.
         let is_code = |id: &String| self.values.iter().filter(|it| *it == id).count() > 1;
-        filled.ids =
-            filled.ids.iter().filter(|id| filled.takes_for_id(id) && !is_code(id)).cloned().collect();
+        filled.ids.retain(|id| reader.is_id(id, has_ids) && !is_code(id));
         let is_usual = |id: &String| self.ids.iter().any(|it| has_form_of(it, id));
         if !self.ids.is_empty() && !filled.ids.iter().all(is_usual) {
             warnings.add("its id is unlike the earlier ones in prefix, alphabet or length", said.row);
         }
         if filled.may_be_rounded {
             warnings.add("the number ends in zeros, as if a spreadsheet had rounded it", said.row);
-        }
-        // `any_shape`, which a decline needs, would turn each id of digits into a JSON number.
-        if any_shape && filled.is_cell_of_digits && !self.are_numbers {
-            filled.result = format!("\"{}\"", filled.result);
         }
         Ok(())
     }

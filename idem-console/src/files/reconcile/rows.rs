@@ -80,7 +80,10 @@ impl Columns<'_> {
         let fill = |result: &str| {
             let default = self.default_result();
             let result = if result.is_empty() { &default } else { result };
-            let filled = template::fill(result, self.header, row, self.rows, self.audience)?;
+            let mut filled = template::fill(result, self.header, row, self.rows, self.audience)?;
+            if own_meaning(&status).is_some() {
+                filled.distrust_names();
+            }
             if template::columns(result, self.header).into_iter().any(|at| self.may_be_cut(row, at)) {
                 return Err(CUT.to_owned());
             }

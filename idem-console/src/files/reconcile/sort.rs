@@ -24,8 +24,8 @@ pub(super) struct Sorted<'a> {
     pub(super) said: Rows<'a>,
     /// The rows of calls that are not in doubt.
     pub(super) unmatched: Vec<&'a Row>,
-    /// The rows that are left out, although another row says that their call did not happen.
-    pub(super) overruled: Vec<(Call<'a>, &'a Row)>,
+    /// The rows of calls in doubt that the filter or their status leaves out.
+    pub(super) left_out: Vec<(Call<'a>, &'a Row)>,
 }
 
 impl Plan {
@@ -37,8 +37,7 @@ impl Plan {
         calls: &'a Calls<'_>,
         unusable: &mut Remarks,
     ) -> Sorted<'a> {
-        let Sorted { said: mut rows, mut unmatched, mut overruled } = Sorted::default();
-        let mut left_out = Vec::new();
+        let Sorted { said: mut rows, mut unmatched, mut left_out } = Sorted::default();
         for row in columns.rows {
             let refused = |why: &str| Said::refused(row, why);
             let matched = calls.named_by(row.cell(key));
@@ -60,7 +59,7 @@ impl Plan {
             match matched[..] {
                 _ if !is_kept || meaning == Meaning::Ignored => {
                     self.left_out += 1;
-                    left_out.extend(matched.iter().map(|call| (*call, row, meaning.clone())));
+                    left_out.extend(matched.iter().map(|call| (*call, row)));
                 }
                 [] => match damage(row.cell(key), calls) {
                     Some(why) => unusable.add(why, row),
@@ -91,22 +90,7 @@ impl Plan {
                 }
             }
         }
-        // A wrong "not done" moves money twice, so the other rows of such a call must not vanish.
-        for (call, row, meaning) in left_out {
-            let Some(rows) = rows.get_mut(&call).filter(|rows| rows.iter().any(|it| it.says == Ok(None)))
-            else {
-                continue;
-            };
-            if matches!(meaning, Meaning::Happened(_)) && !columns.is_of_another_kind(row) {
-                rows.push(Said::refused(
-                    row,
-                    "the filter leaves it out, but it says that a call happened which another row denies; filter by the kind of call, or settle it by hand",
-                ));
-            } else {
-                overruled.push((call, row));
-            }
-        }
-        Sorted { said: rows, unmatched, overruled }
+        Sorted { said: rows, unmatched, left_out }
     }
 
     fn count(&mut self, status: String, meaning: &Meaning) {

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::text::flag::{Audience, Flag};
 use crate::{
+    decisions::result_text::boolean,
     files::sheet::{Row, column, is_named},
     text::provider_ids::{RANDOM, can_be_id, ids_in, is_formatted_number, is_id, names_an_id},
     text::sanitize::visible,
@@ -19,6 +20,7 @@ const KEPT: usize = 15;
 /// The result of a call that happened.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Filled {
+    /// The template with its cells, and its JSON once it is read.
     pub(super) result: String,
     /// The cells that should name the provider's object.
     pub(super) ids: Vec<String>,
@@ -26,26 +28,31 @@ pub(super) struct Filled {
     pub(super) is_called_id: bool,
     /// A long number in it ends in zeros, which may have replaced its last digits.
     pub(super) may_be_rounded: bool,
-    /// It comes from the file, and has only digits.
-    pub(super) is_cell_of_digits: bool,
+    /// Whether the template names a column.
+    pub(super) has_cells: bool,
+    /// The cells that become text in the place of an id, unless a cell is the whole template.
+    pub(super) id_cells: Vec<Candidate>,
 }
 
 impl Filled {
     pub(super) fn has_id(&self) -> bool {
-        self.ids.iter().any(|it| self.takes_for_id(it))
+        self.ids.iter().any(|it| if self.is_called_id { can_be_id(it) } else { is_id(it) })
     }
 
-    pub(super) fn takes_for_id(&self, cell: &str) -> bool {
-        if self.is_called_id { can_be_id(cell) } else { is_id(cell) }
+    /// A person who fills in a column writes words too, whatever it is called.
+    pub(super) fn distrust_names(&mut self) {
+        self.is_called_id = false;
+        self.id_cells.iter_mut().for_each(|it| it.is_called_id = false);
     }
 }
 
 /// A cell that may be an id.
-struct Candidate {
-    cell: String,
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Candidate {
+    pub(super) cell: String,
     /// The field of the result in which it stands, if any.
-    field: String,
-    is_called_id: bool,
+    pub(super) field: String,
+    pub(super) is_called_id: bool,
     /// It has a few digits, and no name says that it is an id.
     may_be_amount: bool,
 }
@@ -84,7 +91,7 @@ pub(super) fn fill(
     let is_json = template.starts_with(['{', '[', '"']);
     let mut result = String::new();
     let mut rest = template;
-    let mut candidates = Vec::new();
+    let (mut candidates, mut id_cells) = (Vec::new(), Vec::new());
     let mut may_be_rounded = false;
     while let Some((before, name, after)) = next_name(rest) {
         let at = column(header, name)?;
@@ -112,9 +119,13 @@ pub(super) fn fill(
 
         let field = field_after(before);
         let is_whole = template.trim_matches('"') == format!("<{name}>");
-        let is_named = is_whole || is_called_id || names_an_id(field);
-        let may_be_amount = !is_named && cell.len() < RANDOM && cell.parse::<i64>().is_ok();
+        let is_named_id = is_whole || is_called_id || names_an_id(field);
+        let may_be_amount = !is_named_id && cell.len() < RANDOM && cell.parse::<i64>().is_ok();
         let candidate = |cell| Candidate { cell, field: field.to_owned(), is_called_id, may_be_amount };
+        let is_in_text = if is_json { is_in_string } else { !is_whole };
+        if is_in_text && (is_named_id || is_named(header.cell(at), "result")) {
+            id_cells.push(candidate(cell.to_owned()));
+        }
         match cell {
             "" => {}
             _ if cell.starts_with(['{', '[', '"']) => {
@@ -135,8 +146,10 @@ pub(super) fn fill(
         } else if is_in_string {
             let quoted = Value::from(cell).to_string();
             result.push_str(&quoted[1..quoted.len() - 1]);
-        } else if matches!(serde_json::from_str(cell), Ok(Value::Number(_) | Value::Bool(_))) {
+        } else if matches!(serde_json::from_str(cell), Ok(Value::Number(_))) {
             result.push_str(cell);
+        } else if let Some(flag) = boolean(cell) {
+            result.push_str(&flag.to_string());
         } else {
             return Err(format!("{name:?} is no JSON number; for text, write \"<{name}>\" in the result"));
         }
@@ -145,10 +158,8 @@ pub(super) fn fill(
     result.push_str(rest);
     let ids = own_ids(candidates);
     let is_called_id = ids.iter().any(|it| it.is_called_id);
-    let is_cell_of_digits =
-        result != template && !result.is_empty() && result.bytes().all(|it| it.is_ascii_digit());
     let ids = ids.into_iter().map(|it| it.cell).collect();
-    Ok(Filled { result, ids, is_called_id, may_be_rounded, is_cell_of_digits })
+    Ok(Filled { result, ids, is_called_id, may_be_rounded, has_cells: rest != template, id_cells })
 }
 
 /// Leaves out the cells that would make the id of another call look like a new one.

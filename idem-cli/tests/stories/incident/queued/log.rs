@@ -12,6 +12,8 @@ on_both! {
     a_reused_key_has_only_its_own_decisions
     actions_are_copied_erased_and_swept
     an_action_needs_no_table_for_its_entry
+    a_job_keeps_its_entries_after_it_has_ended_or_is_gone
+    a_large_batch_keeps_the_calls_that_did_not_happen
 }
 
 impl Incident {
@@ -173,4 +175,100 @@ async fn without_the_grant_only_an_erase_fails() {
     it.tells(&["sweep", "--keep-decisions=1h"], 0, &["old actions stay"]).await;
     it.tells(&["check", "--durable-without-fsync"], 0, &[]).await;
     it.tells(&["erase", "--scope=b", "--yes"], 1, &["GRANT SELECT, DELETE ON idempotency_key_action"]).await;
+}
+
+async fn a_job_keeps_its_entries_after_it_has_ended_or_is_gone(it: Incident) {
+    let shop = Shop::of(&it).await;
+    for key in ["order-7", "order-8"] {
+        shop.queue("receipt", key, "no template").await;
+    }
+    shop.pass(&["receipt"], 1).await;
+    shop.elapse(Duration::from_hours(2)).await;
+    it.tells(&["jobs", "retry", "order-7", "--why=template added", "--yes"], 0, &[]).await;
+    it.tells(&["jobs", "discard", "order-8", "--why=sent by hand", "--yes"], 0, &[]).await;
+    assert_eq!(shop.mend(&["receipt"]).await.len(), 1);
+
+    let anna = Operator::at(&it, "anna", "0s").await;
+    for (key, why) in [("order-7", "template added"), ("order-8", "sent by hand")] {
+        for text in [key, &shop.name("receipt", key)] {
+            assert_eq!(it.logged(&["--operation", text], "why").await, [why], "{text}");
+            has(&anna.sends("/decisions", &format!("operation={text}")).await, &[why]);
+            assert!(!anna.leads_to("/decisions", &format!("operation={text}")).await.contains(key));
+        }
+    }
+    let (path, _) = it.page_of("order-7").await;
+    assert_eq!(it.logged(&["--operation", path.trim_start_matches("/operation/")], "by").await, ["anna"]);
+    let shown = it.tells(&["show", "order-7"], 0, &["anna retried the job receipt"]).await;
+    assert!(!shown.contains("sent by hand"), "{shown}");
+    has(&anna.sees(&path).await, &["template added"]);
+}
+
+impl Incident {
+    /// Leaves 45 payouts of one operation in doubt.
+    async fn lose_a_batch(&self, order: u32) {
+        let (calls, all_began) = (Arc::clone(&self.calls), Arc::new(tokio::sync::Barrier::new(45)));
+        let work = async move |mut op: Operation| {
+            let names =
+                (1..=45).map(|it| (EffectName::from(format!("payout seller-{it:08}")), 100 * order + it));
+            let call = move |number, key: idem::engine::ProviderKey| {
+                calls.lock().expect("no panic").push((number, key.hex(), key.uuid()));
+                let all_began = Arc::clone(&all_began);
+                async move {
+                    all_began.wait().await;
+                    Err::<String, _>(idem::Fault::unknown("timeout"))
+                }
+            };
+            op.effects(names, Effect::at_most_once(), 45, call).await?;
+            Ok::<_, BoxError>(op.complete(StoredResponse::json(201, &())?).await?)
+        };
+        let engine = Engine::new(Arc::clone(&self.store));
+        drop(engine.run(Self::id(order), Fingerprint::of("a").finish(), &Policy::default(), work).await);
+    }
+
+    fn list_of_batch(&self, order: u32, is_not_done: impl Fn(u32) -> bool) -> String {
+        let row = |it| {
+            let finding =
+                if is_not_done(it) { "not done,".to_owned() } else { format!("happened,po_{order}{it}") };
+            format!("{},{finding}\n", self.key(100 * order + it))
+        };
+        format!("key,status,result\n{}", (1..=45).map(row).collect::<String>())
+    }
+}
+
+async fn a_large_batch_keeps_the_calls_that_did_not_happen(it: Incident) {
+    it.lose_a_batch(1).await;
+    let list = it.list_of_batch(1, |it| it == 7 || it == 31);
+    let preview = Operator::at(&it, "anna", "0s").await.uploads(&[("file", &list)]).await;
+    it.reconcile(list, &["--yes"]).await;
+    let words = "found that payout seller-00000007 did not happen, payout seller-00000031 did not happen, 43 calls happened";
+    assert_eq!(it.logged(&[], "words").await, [words]);
+    has(&it.logged(&[], "why").await[0], &["the export, rows 2 to 46"]);
+    assert_eq!(preview.matches("<li>payout seller-").count(), 45, "each finding has a line: {preview}");
+
+    it.lose_a_batch(2).await;
+    it.reconcile(it.list_of_batch(2, |it| it > 1), &["--yes"]).await;
+    let words = it.logged(&[], "words").await.remove(0);
+    has(&words, &["payout seller-00000002 did not happen", " more did not happen, 1 call happened"]);
+    let (named, _) = words.split_once(" more did not").expect(&words);
+    let more: usize = named.rsplit(' ').next().and_then(|it| it.parse().ok()).expect(&words);
+    assert_eq!(named.matches("did not happen").count() + more, 44, "{words}");
+}
+
+#[tokio::test]
+async fn a_stop_whose_reply_is_lost_is_not_called_a_failure() {
+    let it = Incident::on_postgres().await;
+    it.fail(1, "POST /charges", "charge", "timed out".to_owned()).await;
+    let proxy = Proxy::to(postgres().addr()).await;
+    let sent = proxy.next(contains("decided_by, reason, decided_at)"), Fault::KeepReply);
+    let url = proxy.url(&it._postgres.as_ref().expect("Postgres").database);
+    let cut = async {
+        sent.struck().await;
+        proxy.refuse(true);
+        proxy.cut_all();
+    };
+    let (said, ()) = tokio::join!(idem(&url, &["stop", "--scope=acct_1", "--why=fraud", "--yes"]), cut);
+    has(&said.text, &["Unknown: ", "may or may not be stopped", "safe to stop it again"]);
+    assert!(said.code != 0 && !said.text.contains("Failed"), "{said:?}");
+    it.tells(&["stop", "order-1", "--why=fraud", "--yes"], 0, &["Stopped (1)"]).await;
+    assert_eq!(it.logged(&[], "why").await[0], "fraud");
 }

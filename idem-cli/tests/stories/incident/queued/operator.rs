@@ -40,6 +40,16 @@ impl Operator {
         self.read(request.header("content-type", "application/x-www-form-urlencoded")).await
     }
 
+    /// Sends the form with the file of findings.
+    pub(super) async fn uploads(&self, fields: &[(&str, &str)]) -> String {
+        let part = |(name, text): &(&str, &str)| {
+            format!("--cut\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n")
+        };
+        let body = fields.iter().map(part).collect::<String>() + "--cut--\r\n";
+        let request = reqwest::Client::new().post(self.address.clone() + "/doubts/file").body(body);
+        self.read(request.header("content-type", "multipart/form-data; boundary=cut")).await
+    }
+
     /// Returns the address to which a form redirects.
     pub(super) async fn leads_to(&self, path: &str, form: &str) -> String {
         let request = reqwest::Client::new().post(self.address.clone() + path).body(form.to_owned());

@@ -8,6 +8,7 @@ on_both! {
     a_part_of_a_key_finds_jobs_and_never_selects_one
     a_search_without_the_keyring_says_what_it_could_not_open
     an_empty_list_names_its_filters_and_the_jobs_that_exist
+    a_number_behind_a_hash_is_offered_with_and_without_it
 }
 
 /// Adds more events than a store reads for one page.
@@ -108,4 +109,13 @@ async fn an_empty_list_names_its_filters_and_the_jobs_that_exist(incident: Incid
     assert!(!incident.tells(&["jobs", "--name=payout", "--state=failing"], 0, &[]).await.contains(names));
     incident.tells(&["jobs", "--state=dead"], 0, &["Only the jobs that match"]).await;
     incident.tells(&["outbox", "--error=402"], 0, &["match these filters"]).await;
+}
+
+async fn a_number_behind_a_hash_is_offered_with_and_without_it(it: Incident) {
+    it.send(1, "5501", Some(json!("ch_1"))).await.expect("paid");
+    it.send(2, "#5502", Some(json!("ch_2"))).await.expect("paid");
+    let offers = [r#"value="5501""#, r##"value="#5501""##, r#"value="5502""#, r##"value="#5502""##];
+    let page =
+        Shop::of(&it).await.shows("/find", Some("text=where+is+order%235501+or+%235502"), &offers).await;
+    assert!(page.contains("not tried"), "{page}");
 }
