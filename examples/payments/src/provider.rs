@@ -13,18 +13,15 @@ pub struct Provider {
 /// A definite result of a call. idem stores it as JSON.
 #[derive(Serialize, Deserialize)]
 pub enum Outcome {
-    Done {
-        id: String,
-    },
-    Pending {
-        id: String,
-    },
+    /// The money has moved.
+    Done { id: String },
+    /// The customer still has to act, as for 3-D Secure.
+    Pending { id: String },
     /// Declined, but with an id. The customer may still pay under that id, which a webhook then reports.
-    Failed {
-        id: String,
-    },
+    Failed { id: String },
+    /// Declined for good.
     Declined,
-    /// The provider has turned the call away until the worker gave up. Nothing was charged.
+    /// The provider was unavailable until the deadline of `give_up_after`. Nothing was charged.
     GivenUp,
 }
 

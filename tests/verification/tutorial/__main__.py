@@ -7,6 +7,9 @@ minute, the store's leases first become five minutes older. With "kill" or "Ctrl
 signal as soon as the mock has charged, and is started again. In the end, the books have to equal the mock's
 ledger.
 
+A `text` block right after a block of commands is their whole output. In it, `…` stands for any part of a line,
+or for any lines if it stands alone. The width of a gap does not count.
+
 Needs curl, and `idem` in target/debug. It skips `cargo install`, which the proof `readme` runs.
 """
 
@@ -36,6 +39,24 @@ BOOKS: str = """SELECT id || ': ' || cents || ' cents'
 def blocks(page: str, language: str) -> list[str]:
     text: str = (CHECKOUT / page).read_text(encoding="utf-8")
     return re.findall(rf"(?ms)^```{language}\n(.*?)^```", text) or sys.exit(f"{page} has no {language} block")
+
+
+def sessions(page: str) -> list[tuple[str, str]]:
+    """Each block of commands, with the output that the page shows for it, if any."""
+    text: str = (CHECKOUT / page).read_text(encoding="utf-8")
+    pattern: str = r"(?ms)^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```)?"
+    found: list[tuple[str, str]] = re.findall(pattern, text)
+    if not found or sum(bool(shown) for _, shown in found) != text.count("```text"):
+        sys.exit(f"{page} has no commands, or an output that follows none")
+    return found
+
+
+def is_shown(output: str, shown: str) -> bool:
+    def pattern(line: str) -> str:
+        parts: list[str] = re.sub(" +", " ", line).split("…")
+        return r"(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, parts)) + r"\n"
+
+    return bool(re.fullmatch("".join(map(pattern, shown.splitlines())), re.sub(" +", " ", output)))
 
 
 def free_address() -> str:
@@ -82,6 +103,7 @@ class Reader:
         self.mock_command, self.service_command = programs.splitlines()
         self.definitions: list[str] = []
         self.processes: list[subprocess.Popen[str]] = []
+        self.is_stopped: bool = True
         self.ledger: Path = crate / "mock.log"
 
     def shell(self, script: str, output: int | None) -> subprocess.Popen[str]:
@@ -115,28 +137,38 @@ class Reader:
 
     def start_service(self) -> None:
         self.start(self.service_command, self.address, self.crate / "service.log")
+        self.is_stopped = False
 
-    def restart_service(self, number: signal.Signals) -> None:
+    def stop_service(self, number: signal.Signals) -> None:
         service: subprocess.Popen[str] = self.processes[-1]
         service.send_signal(number)
         service.wait(60)
-        self.start_service()
+        self.is_stopped = True
 
     def send(self, command: str) -> subprocess.Popen[str]:
         return self.shell("\n".join([*self.definitions, command]), subprocess.PIPE)
 
-    def run(self, line: str) -> None:
+    def follow(self, commands: str, shown: str) -> None:
+        output: str = "".join(map(self.run, commands.splitlines()))
+        if shown and not is_shown(output, shown):
+            sys.exit(f"the page shows:\n{shown}but the output is:\n{output}")
+
+    def run(self, line: str) -> str:
         if line == "cargo test":
             if self.shell("cargo test --quiet", None).wait():
                 sys.exit("a crash test fails")
         elif " # " in line:
-            self.check(*line.split(" # ", 1))
+            return self.check(*line.split(" # ", 1))
         elif re.match(r"\w+(\(\) |=)", line):
             self.definitions.append(line)
         else:
             sys.exit(f"no comment says what to expect of: {line}")
+        return ""
 
-    def check(self, command: str, comment: str) -> None:
+    def check(self, command: str, comment: str) -> str:
+        # `idem` runs before the restart, which could outlast the lease that it is to show.
+        if self.is_stopped and not command.startswith("idem "):
+            self.start_service()
         seen: int = len(self.ledger.read_text())
         status: str = "".join(re.findall(r"\b\d{3}\b", comment)[:1])
         if "later" in comment:
@@ -149,7 +181,7 @@ class Reader:
         for word, number in SIGNALS.items():
             if word in comment:
                 until("the mock charges", lambda: "cents" in self.ledger.read_text()[seen:])
-                self.restart_service(number)
+                self.stop_service(number)
         output: str = request.communicate()[0]
         print(f"{command} # {comment}\n    {output.strip()[-100:]}", flush=True)
         if status and not output.endswith(f" {status}\n"):
@@ -159,6 +191,7 @@ class Reader:
                 until(f"the mock prints {text}", lambda text=text: text in self.ledger.read_text()[seen:])
             elif text not in output:
                 sys.exit(f"the output lacks {text}:\n{output}")
+        return output
 
     def check_books(self) -> None:
         made: list[str] = re.findall(r"(?m)^(?:ch|re)_\w+: \d+ cents$", self.ledger.read_text())
@@ -172,16 +205,16 @@ def main() -> None:
     # A shell's background job ignores SIGINT, and the service would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     [dependencies] = blocks("docs/tutorial.md", "toml")
-    copying, programs, *commands = blocks("docs/tutorial.md", "sh")
-    commands += blocks("examples/payments/README.md", "sh")
+    (copying, _), (programs, _), *rest = sessions("docs/tutorial.md")
+    rest += sessions("examples/payments/README.md")
     with tempfile.TemporaryDirectory() as folder:
         reader: Reader = Reader(create_crate(Path(folder), copying, dependencies), programs)
         try:
             reader.build()
             reader.start_mock()
             reader.start_service()
-            for line in "".join(commands).splitlines():
-                reader.run(line)
+            for commands, shown in rest:
+                reader.follow(commands, shown)
             reader.check_books()
         finally:
             for process in reader.processes:
