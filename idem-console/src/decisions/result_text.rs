@@ -10,11 +10,16 @@ use serde_json::{
 };
 
 use crate::{
+    decisions::result_shape::describe,
     desk::case::is_code,
     text::{
         flag::{Audience, Flag},
-        provider_ids::{can_be_id, has_prefix_of, ids_in, is_id, is_nothing, is_spelled_like},
+        provider_ids::{
+            can_be_id, has_form_of, has_prefix_of, ids_in, is_id, is_nothing, is_spelled_like, names_an_id,
+            prefix,
+        },
         sanitize,
+        stored_error::without_digits,
     },
 };
 
@@ -26,7 +31,7 @@ const BARE_NULL: &str = "is a bare null, and no earlier result was null. If your
     decide only those operations in a pass of their own, each with all its open calls, and say that the result is JSON \
     of any type";
 
-const NO_ID: &str = "is no id, and no earlier call has returned it";
+pub(crate) const NO_ID: &str = "is no id, and no earlier call has returned it";
 
 /// Where a text comes from.
 #[derive(Clone, Copy)]
@@ -83,21 +88,44 @@ impl ResultReader<'_> {
         }
     }
 
-    /// Checks a cell that a template puts into this field, in the place of an id.
-    pub(crate) fn check_cell(&self, cell: &str, field: &str, has_ids: bool) -> Result<(), String> {
-        // A cell with the whole JSON of a decline has a digit too.
-        let is_id = self.is_id(cell, has_ids) && !cell.contains('"');
-        if is_id || self.earlier.iter().any(|it| has_in_field(it, field, cell)) {
-            return Ok(());
-        }
-        Err(format!(
-            "has a cell in the place of an id which {NO_ID}. For a decline or any other result, leave the template \
-             empty, and write the whole JSON in each cell"
-        ))
+    /// Whether a template may put this cell into this field, in the place of an id.
+    pub(crate) fn takes_cell(&self, cell: &str, field: &str, has_ids: bool) -> bool {
+        self.is_id(cell, has_ids) || self.texts_in(field).iter().any(|it| is_known(it, cell))
+    }
+
+    /// Whether earlier calls had only ids in this field, as in `{"Ok":"ch_1001"}`. A short text is a code.
+    pub(crate) fn had_ids_in(&self, field: &str) -> bool {
+        let texts = self.texts_in(field);
+        !texts.is_empty() && texts.iter().all(|it| it.len() > 4 && is_id(it))
     }
 
     pub(crate) fn is_id(&self, word: &str, is_in_column_of_ids: bool) -> bool {
-        is_id(word) || is_in_column_of_ids && can_be_id(word) || self.ids().any(|id| has_prefix_of(&id, word))
+        let lacks_prefix = || {
+            let mut ids = self.ids().peekable();
+            prefix(word).is_none() && ids.peek().is_some() && ids.all(|id| prefix(&id).is_some())
+        };
+        // The JSON of a decline has a digit too, and so has `Some("ch_1")`.
+        !word.contains('"')
+            && (is_id(word)
+                || is_in_column_of_ids && can_be_id(word) && !lacks_prefix()
+                || self.ids().any(|id| has_prefix_of(&id, word)))
+    }
+
+    /// Says in brackets that a typed id is unlike the earlier ones, as the code of a decline would be.
+    pub(crate) fn caveat(&self, result: &RawValue) -> &'static str {
+        let id = serde_json::from_str::<String>(result.get()).ok().filter(|it| is_id(it));
+        let is_unlike =
+            |new: String| self.ids().next().is_some() && !self.ids().any(|id| has_form_of(&id, &new));
+        if id.is_some_and(is_unlike) {
+            " (it is unlike the earlier ids in prefix, alphabet or length)"
+        } else {
+            ""
+        }
+    }
+
+    /// The texts that earlier results had in a field of this name, or without a name as a whole.
+    fn texts_in(&self, field: &str) -> Vec<&str> {
+        self.earlier.iter().flat_map(|result| texts_in(result, "", field)).collect()
     }
 
     fn ids(&self) -> impl Iterator<Item = String> {
@@ -105,7 +133,7 @@ impl ResultReader<'_> {
     }
 
     fn has_returned(&self, word: &str) -> bool {
-        self.earlier.iter().any(|it| it == word)
+        self.earlier.iter().filter_map(Value::as_str).any(|it| is_known(it, word))
     }
 
     /// Whether `12`, `true` or `null` is meant as JSON, and not as text.
@@ -159,12 +187,19 @@ impl ResultReader<'_> {
                 self.quoted(known, entrance)
             );
         }
-        if self.earlier.iter().any(Value::is_object) && is_code(word) && !is_nothing(word) {
+        let is_variant = |it: &Value| match it {
+            Value::Object(fields) => fields.len() == 1 && !fields.keys().any(|name| names_an_id(name)),
+            _ => it.as_str().is_some_and(|it| is_code(it) && !self.may_be_id(it)),
+        };
+        if self.earlier.iter().any(is_variant) && is_code(word) && !is_nothing(word) {
             return format!(
                 "{NO_ID}. If it is a variant of your enum, write {}, and say that the result is JSON of any type{}",
                 self.quoted(word, entrance),
                 Flag::AnyShape.named_for(self.audience)
             );
+        }
+        if self.earlier.iter().any(|it| !it.is_null()) && !self.earlier.iter().any(Value::is_string) {
+            return format!("{NO_ID}. Earlier calls returned {}", describe(self.earlier));
         }
         let quotes = match self.check_quoted(word) {
             Ok(()) => "so quote it only if the call has returned that very word",
@@ -194,15 +229,17 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
     text.to_ascii_lowercase().parse().ok()
 }
 
-/// Whether a result has this text in a field of this name. Without a name, the text is the whole result.
-fn has_in_field(result: &Value, field: &str, text: &str) -> bool {
-    match result {
-        Value::Object(fields) => fields.iter().any(|(name, value)| match value {
-            Value::String(value) => name == field && value == text,
-            _ => has_in_field(value, field, text),
-        }),
-        Value::Array(items) => items.iter().any(|it| has_in_field(it, field, text)),
-        _ => field.is_empty() && result == text,
+/// Whether a text is an earlier one, or differs only in its numbers, as `PMT 2027 0003` does from `PMT 2027 0001`.
+fn is_known(earlier: &str, text: &str) -> bool {
+    earlier == text || !is_nothing(text) && without_digits(earlier) == without_digits(text)
+}
+
+/// The texts in the fields of this name, in a value that stands in the field `parent`.
+fn texts_in<'a>(value: &'a Value, parent: &str, field: &str) -> Vec<&'a str> {
+    match value {
+        Value::Object(fields) => fields.iter().flat_map(|(name, it)| texts_in(it, name, field)).collect(),
+        Value::Array(items) => items.iter().flat_map(|it| texts_in(it, parent, field)).collect(),
+        _ => Vec::from_iter(value.as_str().filter(|_| parent == field)),
     }
 }
 

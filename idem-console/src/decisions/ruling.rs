@@ -289,7 +289,8 @@ impl Desk {
                 ));
             };
             let is_scalar = notes.expected(effect).is_some_and(is_scalar);
-            let result = ResultReader { earlier: &known, is_scalar, any_shape, audience: self.audience }
+            let reader = ResultReader { earlier: &known, is_scalar, any_shape, audience: self.audience };
+            let result = reader
                 .read(text, if are_read { Entrance::Read } else { Entrance::Typed(&label) })
                 .map_err(|why| Refused::Decision(format!("the result of {label} {why}")))?;
             if !any_shape && !is_like(&known, &result) {
@@ -302,7 +303,12 @@ impl Desk {
                 ));
             }
             facts.push(format!("{label} happened"));
-            words.push(format!("{label} happened, with {result}{reference}{}", caveat(&known, &result)));
+            // A file has a warning of its own.
+            let unlike = if are_read { "" } else { reader.caveat(&result) };
+            words.push(format!(
+                "{label} happened, with {result}{reference}{}{unlike}",
+                caveat(&known, &result)
+            ));
             doubt = doubt.happened(effect, &result)?;
             results.push((label, result.get().to_owned()));
         }

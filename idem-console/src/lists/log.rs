@@ -127,29 +127,30 @@ impl Desk {
         for subject in &query.subjects {
             operations.extend(self.operation_with_entries(subject).await?);
         }
-        // A name has no index, so the newest entries of all operations are compared with it.
-        let has_name = query.subjects.iter().any(|it| is_operation_name(it));
-        let is_compared = has_name || !query.subjects.is_empty() && operations.is_empty();
+        let is_compared = !query.subjects.is_empty() && operations.is_empty();
         filter.limit = if is_compared { COMPARED } else { limit.saturating_add(1) };
         if !query.cursor.is_empty() {
             let (at, id) =
                 cursor(&query.cursor).ok_or(Invalid::new("cursor", "one that the log has given"))?;
             filter.before = (at, Uuid::from_bytes(id.to_bytes()));
         }
-        let (entries, mut warnings) =
-            self.entries_of(if is_compared { &[] } else { &operations }, filter.clone()).await?;
+        let (mut entries, mut warnings) = self.entries_of(&operations, filter.clone()).await?;
+        let is_about = |it: &LogEntry| {
+            query.subjects.iter().any(|subject| {
+                it.key.as_ref().is_some_and(|key| key.name() == *subject)
+                    || it.subject.contains(&format!("(message {subject})"))
+            })
+        };
+        if !is_compared && query.subjects.iter().any(|it| is_operation_name(it)) {
+            let is_new =
+                |it: &LogEntry| is_about(it) && it.operation.is_none_or(|it| !operations.contains(&it));
+            entries.extend(self.actions_on_jobs().await?.into_iter().filter(is_new));
+        }
         let mut entries = filter.select(entries);
         let mut next = entries.last().filter(|_| entries.len() >= filter.limit as usize).map(cursor_of);
         let is_cut_short = is_compared && next.is_some();
         if is_compared {
-            let is_about = |it: &LogEntry, subject: &String| {
-                it.key.as_ref().is_some_and(|key| key.name() == *subject)
-                    || it.subject.contains(&format!("(message {subject})"))
-            };
-            entries.retain(|it| {
-                it.operation.is_some_and(|operation| operations.contains(&operation))
-                    || query.subjects.iter().any(|subject| is_about(it, subject))
-            });
+            entries.retain(is_about);
         }
         if entries.len() > limit as usize {
             entries.truncate(limit as usize);

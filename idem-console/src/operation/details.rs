@@ -4,7 +4,10 @@ use idem_core::{admin::Doubt, store::State};
 use serde::Serialize;
 
 use crate::{
-    CaseFile, Desk, Refused, Summary, desk::case::both_forms, operation::timeline::Event, shape_of, utc,
+    CaseFile, Desk, Refused, Summary,
+    desk::{call_state::CallState, case::both_forms},
+    operation::timeline::Event,
+    shape_of, utc,
 };
 
 /// Everything that a person can see of one operation. The names of the fields in JSON are stable.
@@ -61,13 +64,14 @@ impl Desk {
 impl Details {
     pub(crate) fn of(case: &CaseFile, reveal: bool, events: &[Event], twins: &[CaseFile]) -> Self {
         let doubt = Doubt::of(&case.record).ok().filter(|_| case.decide_from() <= case.now);
-        let effects = case.effects().into_iter().map(|effect| Effect {
-            provider_key: doubt
-                .as_ref()
-                .filter(|_| effect.result.is_none())
-                .map(|doubt| both_forms(&doubt.provider_key(&effect.name))),
+        let effects = case.effects().into_iter().zip(case.calls()).map(|(effect, (name, state))| Effect {
+            provider_key: match &doubt {
+                _ if state == CallState::VoidOwed => Some(both_forms(&case.record.provider_key(&name))),
+                Some(doubt) if state.is_open() => Some(both_forms(&doubt.provider_key(&name))),
+                Some(_) | None => None,
+            },
             result: effect.result.map(|result| if reveal { result } else { shape_of(&result) }),
-            name: effect.name,
+            name,
         });
         Self {
             summary: case.summary(),

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use idem_core::KeyId;
 use uuid::Uuid;
 
 use super::matches::{Matches, Reason};
-use crate::{CaseFile, Desk, Refused, text::stored_error::is_operation_name};
+use crate::{Desk, Refused, text::stored_error::is_operation_name};
 
 impl Desk {
     /// Turns what the columns of the log show, or a key, into subjects that an address may have. An order may have
@@ -23,15 +24,12 @@ impl Desk {
                 found.cases.iter().filter(|it| matches!(found.reason(it), Some(Reason::Name | Reason::Key))),
             );
         }
-        // An action on a job that has not begun has no operation, so the entries of a job are found by its name.
-        let subject =
-            |case: &&CaseFile| if case.is_job() { case.name() } else { case.record.operation.to_string() };
-        let mut subjects: Vec<_> = cases.iter().map(subject).collect();
+        let mut subjects: Vec<_> = cases.iter().map(|case| case.record.operation.to_string()).collect();
+        // An action on a job that has not begun has no operation, so it is found by the job's name.
+        let is_meant =
+            |id: &KeyId| id.key().as_str() == text.trim() || cases.iter().any(|it| it.record.id == *id);
         let keys = self.actions_on_jobs().await?.into_iter().filter_map(|entry| entry.key);
-        let names: BTreeSet<_> =
-            keys.filter(|id| id.key().as_str() == text.trim()).map(|id| id.name()).collect();
-        let is_new = |name: &String| cases.iter().all(|case| case.name() != *name);
-        subjects.extend(names.into_iter().filter(is_new));
+        subjects.extend(keys.filter(is_meant).map(|id| id.name()).collect::<BTreeSet<_>>());
         if !subjects.is_empty() {
             return Ok(subjects);
         }

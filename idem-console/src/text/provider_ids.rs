@@ -82,7 +82,7 @@ pub(crate) fn is_spelled_like(earlier: &str, new: &str) -> bool {
 }
 
 /// Such as `ch`. The start of a UUID is longer.
-fn prefix(id: &str) -> Option<&str> {
+pub(crate) fn prefix(id: &str) -> Option<&str> {
     let (start, _) = id.split_once(['_', '-'])?;
     (start.len() < 8 && start.bytes().all(|it| it.is_ascii_alphabetic())).then_some(start)
 }

@@ -51,7 +51,7 @@ async fn the_preview_names_the_calls_without_a_row(incident: Incident) {
 async fn a_decline_stays_in_doubt_if_a_row_of_another_try_is_left_out(incident: Incident) {
     let it = incident.with_earlier(["ch_1001", "ch_1002"], 3).await;
     let null = ["--happened=Failed=null", "--any-shape"];
-    for header in ["key,status,id,sum", "key,status,Charge ID,sum"] {
+    for header in ["key,status,id,sum", "key,status,Charge ID,sum", "key,status,Psp Reference,Merchant ID"] {
         let file = format!("{header}\nK1,Failed,ch_1,25\nK1,Paid,ch_2,25\nK2,Failed,ch_3,25\n");
         for choice in ["--where=status=Failed", "--ignore=Paid"] {
             let flags = [&null[..], &[choice]].concat();
@@ -67,6 +67,10 @@ async fn a_decline_stays_in_doubt_if_a_row_of_another_try_is_left_out(incident: 
     assert_eq!(it.preview(file, &flags, &[warning]).await, ["null invoice 1"]);
     let flags = [&null[..], &["--where=status=Failed"]].concat();
     assert_eq!(it.preview(file, &flags, &[]).await, slips::NONE);
+
+    let file = "key,status,id\nK1,Failed,ch_1\nK1,Paid,ch_2\n";
+    let flags = ["--happened=Paid=true", "--any-shape", "--ignore=Failed"];
+    assert_eq!(it.preview(file, &flags, &[]).await, ["true invoice 1"]);
 
     // idem cannot tell a decline with an id from a payment.
     let file = "key,status,id\nK1,Failed,ch_1\nK1,Paid,ch_2\n";

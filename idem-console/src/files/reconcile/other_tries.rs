@@ -17,10 +17,11 @@ use crate::{
 
 const DENIED: &str = "the filter leaves it out, but it says that a call happened which another row denies; filter by \
     the kind of call, or settle it by hand";
-const HELD: &str = "but it may be another try of a call whose result has no id, and that try may have paid; look \
-    the call up, and settle it by hand";
-const DECIDED: &str =
-    "and another row decides its call; do not confirm if that status means that the call was paid";
+const HELD: &str = "but it may be another try of a call whose result has no id, and that try may have paid. If the rows \
+    have one id, give that status the meaning of being left out, instead of a filter. Otherwise look the call up, and \
+    settle it by hand";
+const DECIDED: &str = "and another row decides its call. If that other row is a decline, make sure that the status which \
+    is left out does not mean a payment";
 
 /// Holds up each call whose decision such a row may contradict. Returns the other rows with their warnings, which
 /// matter only if their call is decided.
@@ -46,7 +47,8 @@ pub(super) fn weigh<'a>(
         let ids = |row: &Row| ids_in_row(row, key, columns, reading);
         let is_another_try =
             |kept: &Said<'_>| !columns.is_kept(row) || ids(row).iter().any(|id| !ids(kept.row).contains(id));
-        let is_decline = |it: &&Said<'_>| it.result().is_some() && it.ids().is_empty();
+        let is_decline =
+            |it: &&Said<'_>| it.result().is_some_and(|it| it.ids.is_empty() && it.result != "true");
         if !is_of_another_kind && rows.iter().filter(is_decline).any(is_another_try) {
             rows.push(Said::refused(row, &remark(row, columns, HELD)));
         } else if !is_of_another_kind || calls.is_id(row.cell(key)) {
@@ -85,13 +87,14 @@ fn remark(row: &Row, columns: &Columns<'_>, consequence: &str) -> String {
     format!("its status {:?} is left out, {consequence}", columns.status_of(row))
 }
 
-/// A pass for declines names no column of ids, so each column that is called so counts then.
+/// A pass for declines names no column of ids, so each column that is called an id or a reference counts then.
 fn ids_in_row(row: &Row, key: usize, columns: &Columns<'_>, reading: &Reading) -> Vec<String> {
     let named = ids_of(row, columns, reading);
     if !named.is_empty() {
         return named;
     }
+    let is_called_id = |name: &str| names_an_id(name) || name.to_lowercase().ends_with("reference");
     let places =
-        (0..columns.header.cells.len()).filter(|at| *at != key && names_an_id(columns.header.cell(*at)));
+        (0..columns.header.cells.len()).filter(|at| *at != key && is_called_id(columns.header.cell(*at)));
     places.map(|at| row.cell(at)).filter(|cell| can_be_id(cell)).map(ToOwned::to_owned).collect()
 }

@@ -2,12 +2,18 @@
 
 use idem_core::admin::Notes;
 
-use super::{Remarks, Rows, calls::Calls, columns::Columns, rows::Said, template::ROUNDED};
+use super::{
+    Remarks, Rows,
+    calls::Calls,
+    columns::Columns,
+    rows::Said,
+    template::{ROUNDED, Text},
+};
 use crate::{
     Desk,
     decisions::{
         result_shape::{Known, is_scalar},
-        result_text::{Entrance, ResultReader},
+        result_text::{Entrance, NO_ID, ResultReader},
     },
     text::{
         flag::Flag,
@@ -80,12 +86,18 @@ impl Earlier<'_> {
 
         let has_ids = filled.is_called_id;
         let entrance = if filled.has_cells { Entrance::Cell { has_ids } } else { Entrance::Typed(&status) };
-        let json = filled
-            .id_cells
-            .iter()
-            .try_for_each(|it| reader.check_cell(&it.cell, &it.field, it.is_called_id))
-            .and_then(|()| reader.read(&filled.result, entrance));
-        filled.result = json.map_err(|why| format!("the result {why}"))?.get().to_owned();
+        let is_word = |it: &&Text| {
+            !reader.takes_cell(&it.cell, &it.field, it.has_ids)
+                && (it.is_for_id || reader.had_ids_in(&it.field))
+        };
+        if let Some(Text { column, .. }) = filled.texts.iter().find(is_word) {
+            return Err(format!(
+                "the result has the cell of {column:?} in the place of an id, but that {NO_ID}. For a decline, give its \
+                 status a result of its own, or leave the template empty, and write the whole JSON in each cell"
+            ));
+        }
+        let json = reader.read(&filled.result, entrance).map_err(|why| format!("the result {why}"))?;
+        json.get().clone_into(&mut filled.result);
 
         // What earlier calls have returned more than once is a code, such as that of a decline.
         let is_code = |id: &String| self.values.iter().filter(|it| *it == id).count() > 1;

@@ -30,8 +30,8 @@ pub(super) struct Filled {
     pub(super) may_be_rounded: bool,
     /// Whether the template names a column.
     pub(super) has_cells: bool,
-    /// The cells that become text in the place of an id, unless a cell is the whole template.
-    pub(super) id_cells: Vec<Candidate>,
+    /// The cells that become text inside the result.
+    pub(super) texts: Vec<Text>,
 }
 
 impl Filled {
@@ -42,17 +42,29 @@ impl Filled {
     /// A person who fills in a column writes words too, whatever it is called.
     pub(super) fn distrust_names(&mut self) {
         self.is_called_id = false;
-        self.id_cells.iter_mut().for_each(|it| it.is_called_id = false);
+        self.texts.iter_mut().for_each(|it| it.has_ids = false);
     }
 }
 
-/// A cell that may be an id.
+/// A cell that a template makes a text, or a part of one.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Candidate {
+pub(super) struct Text {
     pub(super) cell: String,
+    pub(super) column: String,
     /// The field of the result in which it stands, if any.
     pub(super) field: String,
-    pub(super) is_called_id: bool,
+    /// Whether the template or a name puts it in the place of an id.
+    pub(super) is_for_id: bool,
+    /// Whether its column is a provider's column of ids.
+    pub(super) has_ids: bool,
+}
+
+/// A cell that may be an id.
+struct Candidate {
+    cell: String,
+    /// The field of the result in which it stands, if any.
+    field: String,
+    is_called_id: bool,
     /// It has a few digits, and no name says that it is an id.
     may_be_amount: bool,
 }
@@ -91,7 +103,7 @@ pub(super) fn fill(
     let is_json = template.starts_with(['{', '[', '"']);
     let mut result = String::new();
     let mut rest = template;
-    let (mut candidates, mut id_cells) = (Vec::new(), Vec::new());
+    let (mut candidates, mut texts) = (Vec::new(), Vec::new());
     let mut may_be_rounded = false;
     while let Some((before, name, after)) = next_name(rest) {
         let at = column(header, name)?;
@@ -122,9 +134,15 @@ pub(super) fn fill(
         let is_named_id = is_whole || is_called_id || names_an_id(field);
         let may_be_amount = !is_named_id && cell.len() < RANDOM && cell.parse::<i64>().is_ok();
         let candidate = |cell| Candidate { cell, field: field.to_owned(), is_called_id, may_be_amount };
-        let is_in_text = if is_json { is_in_string } else { !is_whole };
-        if is_in_text && (is_named_id || is_named(header.cell(at), "result")) {
-            id_cells.push(candidate(cell.to_owned()));
+        let is_text = if is_json { is_in_string } else { !is_whole };
+        if is_text {
+            texts.push(Text {
+                cell: cell.to_owned(),
+                column: name.to_owned(),
+                field: field.to_owned(),
+                is_for_id: is_named_id || is_named(header.cell(at), "result"),
+                has_ids: is_called_id,
+            });
         }
         match cell {
             "" => {}
@@ -156,10 +174,14 @@ pub(super) fn fill(
         rest = after;
     }
     result.push_str(rest);
+    // The field `id` names the object, so the others may have any text.
+    if texts.iter().any(|it| it.field == "id") {
+        texts.retain(|it| it.field == "id");
+    }
     let ids = own_ids(candidates);
     let is_called_id = ids.iter().any(|it| it.is_called_id);
     let ids = ids.into_iter().map(|it| it.cell).collect();
-    Ok(Filled { result, ids, is_called_id, may_be_rounded, has_cells: rest != template, id_cells })
+    Ok(Filled { result, ids, is_called_id, may_be_rounded, has_cells: rest != template, texts })
 }
 
 /// Leaves out the cells that would make the id of another call look like a new one.

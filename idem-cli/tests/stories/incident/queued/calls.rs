@@ -41,7 +41,10 @@ async fn a_call_whose_void_has_failed_is_open_everywhere(it: Incident) {
         assert!(!page.contains(r#"<li class="good""#) && !page.contains("badge good"), "{page}");
         assert!(!page.contains("cannot be read"), "{page}");
         it.tells(&["show", "order-1"], 0, &["MAY HAVE HAPPENED, VOID NOT CONFIRMED", &key]).await;
-        assert_eq!(it.json(&["show", "order-1"]).await["may_have_happened"], json!(["charge"]));
+        let shown = it.json(&["show", "order-1"]).await;
+        assert!(
+            shown["may_have_happened"] == json!(["charge"]) && shown["effects"][0]["provider_key"][0] == key
+        );
         for list in [anna.sees("/operations").await, it.tells(&["list"], 0, &[]).await] {
             assert_eq!(list.matches("charge may have happened").count(), 1, "{list}");
         }

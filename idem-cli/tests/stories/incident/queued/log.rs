@@ -14,6 +14,7 @@ on_both! {
     an_action_needs_no_table_for_its_entry
     a_job_keeps_its_entries_after_it_has_ended_or_is_gone
     a_large_batch_keeps_the_calls_that_did_not_happen
+    an_old_decision_about_a_job_is_found_behind_many_entries
 }
 
 impl Incident {
@@ -271,4 +272,19 @@ async fn a_stop_whose_reply_is_lost_is_not_called_a_failure() {
     assert!(said.code != 0 && !said.text.contains("Failed"), "{said:?}");
     it.tells(&["stop", "order-1", "--why=fraud", "--yes"], 0, &["Stopped (1)"]).await;
     assert_eq!(it.logged(&[], "why").await[0], "fraud");
+}
+
+async fn an_old_decision_about_a_job_is_found_behind_many_entries(it: Incident) {
+    let shop = Shop::of(&it).await;
+    shop.queue("payout", "order-7", "call").await;
+    shop.pass(&["payout"], 20).await;
+    shop.elapse(DAY).await;
+    let seen = format!("order-7@{}", it.page_of("order-7").await.1);
+    it.tells(&["settle", &seen, "--not-done=pay", "--why=not listed", "--yes"], 0, &[]).await;
+    let decided = idem::admin::Decided::new("bob", "outage").expect("a reason");
+    for _ in 0..21 {
+        let entry = |_| idem::admin::LogEntry::new("retried", "the event order.paid", decided.clone());
+        it.store.log_actions(&(0..1000).map(entry).collect::<Vec<_>>()).await.expect("logged");
+    }
+    assert_eq!(it.logged(&["--operation=order-7"], "by").await, ["anna"]);
 }

@@ -13,7 +13,11 @@ on_both! {
     a_decline_is_booked_as_the_refusal_of_its_word_says
     a_variant_is_booked_as_the_refusal_of_its_word_says
     a_template_takes_only_ids_and_names_the_way_out
+    a_field_that_had_ids_takes_only_ids_and_other_cells_stay_free
     an_id_without_a_digit_has_a_way_through_each_entrance
+    a_text_with_the_pattern_of_earlier_ones_is_taken
+    an_id_is_compared_with_the_prefix_of_earlier_ones
+    a_refusal_advises_by_the_type_of_earlier_results
     results_that_are_no_text_are_read_as_a_spreadsheet_saves_them
     the_preview_shows_each_shape_and_each_result_without_an_id
 }
@@ -278,4 +282,57 @@ async fn the_preview_shows_each_shape_and_each_result_without_an_id(it: Incident
     let (unfolded, _) = decisions.split_once("<details").expect(&page);
     has(unfolded, &["2 rows", "<code>null", r#"<code>"Declined""#, r#"<code>{"Done":"ch_6"}"#]);
     assert_eq!(unfolded.matches(r#"<code>"ch_"#).count(), 1, "{unfolded}");
+}
+
+async fn a_field_that_had_ids_takes_only_ids_and_other_cells_stay_free(it: Incident) {
+    it.pay(1001, json!({ "Ok": "ch_1001" })).await.expect("paid");
+    it.lose(1..=3).await;
+    let file = "key,status,Psp Reference\nK1,Paid,None\nK2,Paid,declined\nK3,Paid,ch_3";
+    let flags = [r#"--happened=Paid={"Ok":"<Psp Reference>"}"#];
+    let cause = r#"rows 2 to 3: the result has the cell of "Psp Reference" in the place of an id"#;
+    assert_eq!(it.preview(file, &flags, &[cause]).await, ["{Ok:ch_3} invoice 3"]);
+
+    let file = "key,status,Psp,Result,Customer ID\nK1,Paid,ch_1,Authorised,guest user";
+    let flags = [r#"--happened=Paid={"id":"<Psp>","code":"<Result>","by":"<Customer ID>"}"#, "--any-shape"];
+    it.preview(file, &flags, &["decides 1 of 3"]).await;
+}
+
+async fn a_text_with_the_pattern_of_earlier_ones_is_taken(it: Incident) {
+    let it = it.with_earlier(["PMT 2027 0001", "13.50"], 4).await;
+    let file = "key,status,result\nK1,happened,PMT 2027 0003\nK2,happened,7.25\nK3,happened,7.25\nK4,happened,error 402";
+    assert_eq!(
+        it.preview(file, &[], &[]).await,
+        ["7.25 invoice 2", "7.25 invoice 3", "PMT 2027 0003 invoice 1"]
+    );
+}
+
+async fn an_id_is_compared_with_the_prefix_of_earlier_ones(it: Incident) {
+    let it = it.with_earlier(["ch_1001", "ch_1002"], 2).await;
+    let file = "key,status,id\nK1,done,declined\nK2,done,py_abcdef";
+    assert_eq!(it.preview(file, &["--happened=done"], &[]).await, ["py_abcdef invoice 2"]);
+    assert_eq!(it.settle(1, &[r#"--happened=charge=Some("ch_1")"#], "--dry-run").await.code, 3);
+    for (result, is_unlike) in [("402", true), ("declined-51", true), ("ch_1003", false)] {
+        let said = it.settle(1, &[&format!("--happened=charge={result}")], "--dry-run").await;
+        assert!(said.code == 0 && said.text.contains("unlike the earlier ids") == is_unlike, "{said:?}");
+    }
+}
+
+async fn a_refusal_advises_by_the_type_of_earlier_results(it: Incident) {
+    for (order, (effect, earlier, advice, wrong)) in (1..).zip([
+        ("flag", json!(true), "Earlier calls returned true or false", "null"),
+        ("state", json!("Approved"), r#"'state="Declined"'"#, "null"),
+        (
+            "struct",
+            json!({ "id": "ch_1", "paid": true }),
+            r#"{"id": string, "paid": true or false}"#,
+            "variant",
+        ),
+    ]) {
+        it.operate(1000 + order, vec![(effect, None, Reply::Value(earlier))]).await;
+        it.operate(order, vec![(effect, None, Reply::Silence)]).await;
+        let error = it.settle(order, &[&format!("--happened={effect}=Declined")], "--yes").await.error;
+        assert!(error.contains(advice) && !error.contains(wrong), "{error}");
+    }
+    assert_eq!(it.settle(1, &["--happened=flag=false"], "--yes").await.code, 0);
+    assert_eq!(it.settle(2, &[r#"--happened=state="Declined""#], "--yes").await.code, 0);
 }
