@@ -3,6 +3,10 @@
 #![cfg(unix)]
 #![expect(clippy::disallowed_methods, reason = "a test owns its tasks")]
 
+#[cfg(target_os = "linux")]
+#[path = "shutdown/production.rs"]
+mod production;
+
 use std::{env, process::Stdio, time::Duration};
 
 use actix_web::{HttpServer, web};
@@ -40,7 +44,7 @@ async fn charge(mut op: Operation, store: &SqliteStore) -> std::result::Result<R
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "the process that gets the signals"]
 async fn server() -> Result {
-    let store = SqliteStore::connect(&env::var("DATABASE")?).await?;
+    let store = SqliteStore::connect(&env::var("DATABASE_URL")?).await?;
     let engine = Engine::new(store.clone());
     let mut service = Service::new(&engine, &store, store.clone());
     service.job(LATE, async |_, store: SqliteStore, ()| {
@@ -65,6 +69,13 @@ async fn server() -> Result {
     Ok(())
 }
 
+/// Returns the command that runs this ignored test as a process.
+fn process_of(test: &str) -> Result<Command> {
+    let mut command = Command::new(env::current_exe()?);
+    command.args(["--ignored", "--nocapture", "--exact", test]);
+    Ok(command)
+}
+
 /// A server whose only request is inside its call.
 struct Charging {
     harness: SqliteHarness,
@@ -76,12 +87,16 @@ struct Charging {
 impl Charging {
     /// Also returns the connection of the client.
     async fn start(framework: &str) -> Result<(Self, TcpStream)> {
+        let mut command = process_of("server")?;
+        command.env("FRAMEWORK", framework);
+        Self::with(command).await
+    }
+
+    async fn with(mut command: Command) -> Result<(Self, TcpStream)> {
         let (harness, provider) = (SqliteHarness::start().await, TcpListener::bind("127.0.0.1:0").await?);
         let pool = harness.sqlite().pool().clone();
         sqlx::query("CREATE TABLE orders (charge integer)").execute(&pool).await?;
-        let mut command = Command::new(env::current_exe()?);
-        command.args(["--ignored", "--nocapture", "--exact", "server"]).env("FRAMEWORK", framework);
-        command.env("DATABASE", format!("sqlite://{}", pool.connect_options().get_filename().display()));
+        command.env("DATABASE_URL", format!("sqlite://{}", pool.connect_options().get_filename().display()));
         command.env("PROVIDER", provider.local_addr()?.to_string());
         let mut process = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let mut lines = BufReader::new(process.stdout.as_mut().ok_or("no output")?).lines();
