@@ -166,7 +166,7 @@ impl Proposal {
     }
 
     /// The same for each call.
-    pub fn findings(&self) -> Vec<&str> {
+    pub(crate) fn findings(&self) -> Vec<&str> {
         match &self.ruling.findings[..] {
             [] => vec![HANDLER_DID_NOTHING],
             findings => findings.iter().map(String::as_str).collect(),

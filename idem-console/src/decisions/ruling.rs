@@ -64,7 +64,7 @@ pub struct Ruling {
     pub(crate) not_done: Vec<String>,
     /// The effects that happened.
     pub(crate) happened: Vec<String>,
-    /// Each finding about an effect, as it stands in `words`.
+    /// Each finding about an effect, as it stands in `words`. Those of `not_done` come first.
     pub(crate) findings: Vec<String>,
     /// The finding of the person, and its meaning for the next request.
     pub words: String,
@@ -271,10 +271,11 @@ impl Desk {
                     format!("{label} did not happen{}", if has_new_keys { " (new key)" } else { "" });
                 facts.push(denial.clone());
                 denials.push(denial);
-                words.push(format!(
-                    "{label}{reference} did not happen, and the {} may call it{caveat}",
-                    next_caller(case)
-                ));
+                let next = next_caller(case);
+                // A wrong denial moves money twice, so these come first.
+                let finding =
+                    format!("{label}{reference} did not happen, and the {next} may call it{caveat}");
+                words.insert(denials.len() - 1, finding);
                 doubt =
                     if has_new_keys { doubt.needs_new_key(effect) } else { doubt.did_not_happen(effect) }?;
                 continue;

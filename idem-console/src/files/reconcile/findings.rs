@@ -69,8 +69,12 @@ pub(super) fn findings(
             }
         }
         if findings.len() == effects.len() {
-            let lines = rows().take(SHOWN).map(|it| columns.line(it.row, reading)).collect();
-            let excerpts = rows().take(SHOWN).map(|it| columns.excerpt(it.row)).collect();
+            let mut shown: Vec<_> = rows().collect();
+            // The rows of the calls that are made again matter most.
+            shown.sort_by_key(|it| it.result().is_some());
+            shown.truncate(SHOWN);
+            let lines = shown.iter().map(|it| columns.line(it.row, reading)).collect();
+            let excerpts = shown.iter().map(|it| columns.excerpt(it.row)).collect();
             let statuses = effects
                 .iter()
                 .flat_map(|(call, rows)| {

@@ -244,7 +244,8 @@ async fn a_large_batch_keeps_the_calls_that_did_not_happen(it: Incident) {
     let words = "found that payout seller-00000007 did not happen, payout seller-00000031 did not happen, 43 calls happened";
     assert_eq!(it.logged(&[], "words").await, [words]);
     has(&it.logged(&[], "why").await[0], &["the export, rows 2 to 46"]);
-    assert_eq!(preview.matches("<li>payout seller-").count(), 45, "each finding has a line: {preview}");
+    has(&preview, &[r#"<ul><li class="error">payout seller-00000007 did not happen"#]);
+    assert_eq!(preview.matches("<li>payout seller-").count(), 43, "each finding has a line: {preview}");
 
     it.lose_a_batch(2).await;
     it.reconcile(it.list_of_batch(2, |it| it > 1), &["--yes"]).await;
