@@ -8,6 +8,7 @@ mod moving;
 mod outage;
 mod program;
 mod provider_reports;
+mod provider_windows;
 mod renewals;
 mod restoring;
 mod reviewing;
