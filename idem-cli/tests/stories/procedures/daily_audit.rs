@@ -31,6 +31,52 @@ async fn audit(folder: &Path, provider: &str) -> Said {
 }
 
 #[tokio::test]
+async fn the_audit_by_hand_prints_what_the_page_shows() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("payments.db");
+    let service = Tutorial::with_provider(&file, mock::router(), |engine| engine).await;
+    let url = &service.app.provider.url;
+    let run = async |lines: &str| {
+        let lines = lines.replace("http://127.0.0.1:3001", url);
+        paste(folder.path(), &format!("export no_proxy=127.0.0.1\n{lines}")).await
+    };
+    for (key, order, card, cents, status) in
+        [("k1", "o1", "visa", 500, 201), ("k2", "o2", "visa", 1200, 201), ("k3", "o3", "abandoned", 700, 202)]
+    {
+        let body = json!({ "order": order, "card": card, "cents": cents });
+        assert_eq!(service.post("/v1/payments", key, body).await, status);
+    }
+    let charge = sqlx::query_scalar("SELECT id FROM payments WHERE order_id = 'o2'");
+    let charge: String = charge.fetch_one(service.store.pool()).await.unwrap();
+    assert_eq!(run(&inline(PAGE, "curl -X POST").replace("ID", &charge)).await.code, 0);
+
+    assert_eq!(run(block(PAGE, "Fetch the export", "sh")).await.code, 0);
+    let export = fs::read_to_string(folder.path().join("charges.csv")).unwrap();
+    let command = block(PAGE, "Run the command", "sh");
+    let before = run(command).await;
+    let show = format!("DATABASE_URL=sqlite://payments.db {}", inline(PAGE, "idem show "));
+    let operation = run(&show).await;
+    assert_eq!(run(block(PAGE, "Act on the audit finding", "sh")).await.code, 0);
+    let after = run(command).await;
+
+    let shown = [
+        block(PAGE, "Fetch the export", "csv"),
+        block(PAGE, "Run the command", "text"),
+        block(PAGE, "Act on the audit finding", "text"),
+    ];
+    let here = folder.path().canonicalize().unwrap().display().to_string();
+    let printed = [&export, &before.text, &after.text].map(|text| text.replace(&here, "/srv/payments"));
+    assert_eq!(printed, shown);
+    assert!(operation.code == 0 && operation.text.contains("completed"), "{operation:?}");
+    assert_eq!([before.code, after.code], [5, 0]);
+
+    // A reader sets the script up in the same folder.
+    fs::write(folder.path().join("audit.sh"), SCRIPT).unwrap();
+    sqlx::raw_sql(block(PAGE, "The script", "sql")).execute(service.store.pool()).await.unwrap();
+    assert_eq!(audit(folder.path(), url).await.code, 0);
+}
+
+#[tokio::test]
 async fn a_healthy_day_passes_and_each_loss_fails_until_it_is_reviewed() {
     let folder = tempfile::tempdir().unwrap();
     let service = start(folder.path()).await;
