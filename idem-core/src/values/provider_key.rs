@@ -34,17 +34,27 @@ impl ProviderKey {
     /// Returns whether an earlier call with this key may have happened. Only the key that the closure of an
     /// effect gets can say so.
     ///
-    /// Providers refuse many requests before they look at the key. Such a refusal is final for a first call,
-    /// and says nothing about an earlier one:
+    /// Suppose the first call charges the card, and its response is lost. idem repeats the call, and the provider
+    /// answers 400, because the card's token has expired and it checks that before it looks at the key. The card
+    /// is still charged. So treat a 400 as a decline only if this method returns `false`:
     ///
     /// ```
     /// use idem_core::{Fault, engine::ProviderKey};
     ///
-    /// fn is_paid(status: u16, key: &ProviderKey) -> Result<bool, Fault> {
-    ///     match status {
-    ///         200 => Ok(true),
-    ///         400 if !key.is_repeat() => Ok(false),
-    ///         _ => Err(Fault::unknown(format!("the provider returned {status}"))),
+    /// enum Payment {
+    ///     Paid,
+    ///     Pending,
+    ///     Declined,
+    /// }
+    ///
+    /// /// `state` comes from the response's body, since a 200 alone does not mean "paid".
+    /// fn classify(status: u16, state: &str, key: &ProviderKey) -> Result<Payment, Fault> {
+    ///     match (status, state) {
+    ///         (200, "succeeded") => Ok(Payment::Paid),
+    ///         (200, "processing") => Ok(Payment::Pending),
+    ///         (402, "card_declined") => Ok(Payment::Declined),
+    ///         (400, _) if !key.is_repeat() => Ok(Payment::Declined),
+    ///         _ => Err(Fault::unknown(format!("the provider returned {status} {state}"))),
     ///     }
     /// }
     /// ```

@@ -146,11 +146,10 @@ mod tenants {
     #[tokio::test]
     async fn the_order_has_the_tenant_of_its_scope() {
         crash_test(postgres().await, async |trial| {
-            let orders = "CREATE TABLE orders (tenant text DEFAULT current_setting('app.tenant'), item text, charge text)";
-            let (store, bank) = (tables(trial, orders).await, install(trial.provider("bank")));
-            let app = app(trial, &store, |op, store| charge(op, State(store), Json("a book".to_owned())));
+            let orders = "CREATE TABLE orders (tenant text DEFAULT current_setting('app.tenant'), item text)";
+            let store = tables(trial, orders).await;
+            let app = app(trial, &store, |op, store| order(op, State(store), Json("a book".to_owned())));
             assert_eq!(trial.send(&app, &request("{}")).await.status(), 201);
-            assert_eq!(bank.ledger(), ["a book"]);
             assert_eq!(number(&store, "SELECT count(*) FROM orders WHERE tenant = '42'").await, 1);
             Ok(())
         })
