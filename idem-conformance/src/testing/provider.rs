@@ -21,7 +21,7 @@ use super::{
 /// |---|---|
 /// | has no idempotency keys | `.without_keys()` |
 /// | has no keys, and a repeat does no harm | `.without_keys().allow_repeats()` |
-/// | moves no money, or a webhook or a job settles a call whose reply is lost | `.allow_unknown_outcomes()` |
+/// | moves no money, or your handler books a call whose reply is lost as pending, keeps its reservation, and something is sure to settle it | [`.allow_unknown_outcomes()`](Self::allow_unknown_outcomes) |
 /// | declines this request | `.declining()` |
 /// | keeps the keys of your accounts apart | `.for_one_account()` |
 /// | refuses a request permanently, refuses a repeat, or replays its own 500 | `.with(…)` with [`Quirk::Rejects`], [`Quirk::RejectsRepeats`] or [`Quirk::ReplaysErrors`] |
@@ -116,8 +116,13 @@ impl Provider {
         Self { allows_repeats: true, ..self }
     }
 
-    /// Does not fail the test if an effect returns a value although the reply to this call was lost. That is right
-    /// only if the call moves no money, such as an SMS, or if a webhook or a job settles it.
+    /// Does not fail the test if an effect returns a value although the reply to this call was lost. That is
+    /// harmless for a call that moves no money, such as an SMS.
+    ///
+    /// A call that moves money may return an unknown outcome as a value only if the handler books it as pending, keeps
+    /// its reservation, and something is sure to settle it, such as a job that asks the provider. A webhook alone is
+    /// not enough, since the provider sends none for a call that never arrived. The test checks none of these three
+    /// conditions by itself, so assert them.
     #[must_use]
     pub fn allow_unknown_outcomes(self) -> Self {
         Self { allows_unknown_outcomes: true, ..self }

@@ -40,7 +40,8 @@ impl UnknownOutcomes {
         Some(format!(
             "`{effect}` returned a value, although {provider} has carried out a call whose reply was lost, which \
              breaks rule 2; return `Fault::unknown`, or look the call up with the fake's `find`; call \
-             `allow_unknown_outcomes` on the fake if this call moves no money, or if a webhook or a job settles it"
+             `allow_unknown_outcomes` on the fake if this call moves no money, or if the handler books it as pending, \
+             keeps its reservation, and something is sure to settle it, such as a job that asks the provider"
         ))
     }
 

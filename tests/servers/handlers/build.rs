@@ -6,6 +6,9 @@ use std::{env, error::Error, fs, path::PathBuf};
 const RUSTDOC: &[&str] =
     &["../../../idem-core/src/service/backends.md", "../../../idem-postgres/src/store/tenants.md"];
 
+/// Begins a block whose example runs only on SQLite, and without a kill.
+const QUOTED_JOB: &str = "```rust,ignore\n// examples/queued_job.rs";
+
 fn main() -> Result<(), Box<dyn Error>> {
     let (copies, mut names) = (PathBuf::from(env::var("OUT_DIR")?), Vec::new());
     let mut pages = vec![PathBuf::from("../../../README.md")];
@@ -25,6 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         if is_rustdoc {
             text = text.replace("```rust,ignore", "```rust");
         }
+        text = text.replace(QUOTED_JOB, "```rust");
         let items: Vec<_> = text.split("```rust").skip(1).flat_map(copied).collect();
         if let Some(name) = page.file_stem().filter(|_| !items.is_empty()) {
             // A guide may have the same name.

@@ -21,10 +21,10 @@ mod holds;
 mod jobs;
 mod one_at_a_time;
 mod receipt;
+mod recipes;
 mod shared_file;
 mod transactions;
 mod transfer;
-mod withdrawal;
 mod without_faults;
 
 use std::{cell::RefCell, fmt::Display};
@@ -52,6 +52,7 @@ fn every_page_with_a_handler_is_tested() {
         include_str!("manual/effects.rs"),
         include_str!("manual/first_job.rs"),
         include_str!("manual/jobs.rs"),
+        include_str!("manual/recipes/payout.rs"),
         include_str!("manual/transactions.rs"),
     ]
     .concat();

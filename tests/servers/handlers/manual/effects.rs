@@ -16,20 +16,15 @@ use crate::rig::{app, idem, memory, request};
 mod handlers {
     use std::collections::BTreeMap;
 
-    use axum::extract::State;
-    use idem::{
-        SqliteStore,
-        error::ErrorKind,
-        testing::{Quirk, SqliteHarness},
-    };
+    use idem::{Fault, engine::ProviderKey, error::ErrorKind, testing::Quirk};
 
     use super::*;
 
     handlers_of!("handlers");
     include!("effects/till.rs");
 
-    async fn pay_out(payee: &str, cents: u64, key: &str) -> Result<Option<String>, ProviderError> {
-        call(format!("{payee} {cents}"), key).await.map(Some)
+    async fn pay_out(payee: &str, cents: u64, key: ProviderKey) -> Result<Option<String>, Fault> {
+        Ok(Some(call(format!("{payee} {cents}"), &key.hex()).await?))
     }
 
     #[tokio::test]
@@ -90,39 +85,11 @@ mod handlers {
             .await;
         }
     }
-
-    async fn set_seat(store: &SqliteStore, is_sold: bool) -> Result<(), sqlx::Error> {
-        let sql = "UPDATE seats SET charge = $1 WHERE charge IS NULL OR charge = 'other'";
-        sqlx::query(sql).bind(is_sold.then_some("other")).execute(store.pool()).await.map(drop)
-    }
-
-    #[tokio::test]
-    async fn a_seat_may_be_sold_or_come_free_before_the_retry() {
-        for (at_first, later) in [(true, true), (true, false), (false, true)] {
-            crash_test(SqliteHarness::start().await, async |trial| {
-                let (store, bank) = (trial.harness().sqlite(), install(trial.provider("bank")));
-                sqlx::query("CREATE TABLE seats AS SELECT 7 AS id, NULL AS charge")
-                    .execute(store.pool())
-                    .await?;
-                let app = app(trial, &State(store.clone()), buy_a_seat);
-                set_seat(&store, at_first).await?;
-                trial.send_once(&app, &request("{}")).await;
-                set_seat(&store, later).await?;
-                let has_seat = trial.send(&app, &request("{}")).await.status() == 201;
-                assert_eq!(bank.ledger().join(", "), if has_seat { "charge" } else { "charge, refund" });
-                let own = sqlx::query("SELECT 1 FROM seats WHERE charge = 'bank_1'");
-                assert_eq!(own.fetch_optional(store.pool()).await?.is_some(), has_seat);
-                Ok(())
-            })
-            .await;
-        }
-    }
 }
 
 mod abandoned {
     use idem::{
-        Engine, Fault,
-        engine::ProviderKey,
+        Engine,
         service::Service,
         testing::{MemoryHarness, Trial},
     };
@@ -131,36 +98,6 @@ mod abandoned {
     use crate::rig::Checked;
 
     handlers_of!("worker");
-
-    async fn ask(what: &str, key: ProviderKey) -> Result<String, Fault> {
-        call(what, &key.hex()).await.map_err(|error| {
-            if matches!(error, ProviderError::Refused) {
-                Fault::not_done(error)
-            } else {
-                Fault::unknown(error)
-            }
-        })
-    }
-
-    #[tokio::test]
-    async fn a_server_is_delivered_or_its_charge_is_refunded() {
-        let mut refunds = 0;
-        crash_test(memory().await, async |trial| {
-            let (bank, engine) = (install(trial.provider("bank")), trial.engine());
-            let mut service = Service::without_outbox(&engine, &trial.harness().store(), ());
-            let app = service.route("POST /", idem(trial).resumable(rent_a_server));
-            trial.start(service);
-            if trial.send(&app, &request("{}")).await.status() == 201 {
-                assert_eq!(bank.ledger(), ["charge", "create"]);
-            } else {
-                assert_eq!(bank.ledger(), ["charge", "refund bank_1"]);
-                refunds += 1;
-            }
-            Ok(())
-        })
-        .await;
-        assert_eq!(refunds, 1, "one trial lets the deadline pass");
-    }
 
     async fn pays_its_account(trial: &Trial<MemoryHarness>, app: &Router) -> Checked {
         let mut request = request("5");

@@ -4,26 +4,41 @@ use std::time::Duration;
 
 use idem::{
     prelude::*,
-    testing::{Harness as _, SqliteHarness, crash_test},
+    testing::{Harness, ProviderError, SqliteHarness, crash_test},
 };
 use idem_test_support::{Postgres, Redis};
 
-use super::{call as pay, install};
-use crate::rig::Checked;
+use super::{call, install};
+use crate::rig::{Checked, memory, postgres};
 
 handlers_of!("backends");
 
+async fn pay(cents: u64, key: &str) -> Result<Option<String>, ProviderError> {
+    match call(cents, key).await {
+        Err(ProviderError::Declined) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+async fn pays_once_or_is_declined<H: Harness>(harness: impl AsyncFn() -> H) {
+    for (expected, ledger) in [(Some("bank_1"), "500"), (None, "")] {
+        crash_test(harness().await, async |trial| {
+            let bank = trial.provider("bank");
+            let bank = install(if expected.is_some() { bank } else { bank.declining() });
+            let payout = Job::new(&trial.engine(), "payout", pay_invoice);
+            let payment = trial.run(|| payout.run("invoice-42", 500)).await?;
+            assert_eq!((payment.as_deref(), &*bank.ledger().join(", ")), (expected, ledger));
+            Ok(())
+        })
+        .await;
+    }
+}
+
 #[tokio::test]
-async fn an_invoice_is_paid_once_wherever_its_job_fails() {
-    crash_test(SqliteHarness::start().await, async |trial| {
-        let bank = install(trial.provider("bank"));
-        let payout = Job::new(&trial.engine(), "payout", pay_invoice);
-        let payment = trial.run(|| payout.run("invoice-42", 500)).await?;
-        assert_eq!(payment, "bank_1");
-        assert_eq!(bank.ledger(), ["500"]);
-        Ok(())
-    })
-    .await;
+async fn an_invoice_is_paid_once_or_declined_wherever_its_job_fails() {
+    pays_once_or_is_declined(memory).await;
+    pays_once_or_is_declined(SqliteHarness::start).await;
+    pays_once_or_is_declined(postgres).await;
 }
 
 mod on_sqlite {
