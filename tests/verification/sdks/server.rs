@@ -7,7 +7,6 @@ use std::{
 
 use axum::{
     Json, Router,
-    http::StatusCode,
     routing::{get, post},
 };
 use idem::{BoxError, Engine, Idempotency, MemoryStore, Scope};
@@ -23,27 +22,12 @@ async fn charge() -> Json<Value> {
     Json(json!({ "id": id, "object": "charge", "pspReference": id, "resultCode": "Authorised" }))
 }
 
-#[derive(serde::Deserialize)]
-struct Order {
-    card: String,
-}
-
-/// The route for the form of `browser.mjs`.
-async fn order(Json(order): Json<Order>) -> Result<String, StatusCode> {
-    if order.card == "empty" {
-        return Err(StatusCode::PAYMENT_REQUIRED);
-    }
-    CHARGES.fetch_add(1, Ordering::SeqCst);
-    Ok(order.card)
-}
-
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let idem = Idempotency::new(Engine::new(MemoryStore::new()), |_| Scope::new("shop").ok()).required();
     let app = Router::new()
         .route("/v1/charges", post(idem.at_most_once(charge)))
         .route("/v71/payments", post(idem.at_most_once(charge)))
-        .route("/orders", post(idem.at_most_once(order)))
         .route("/count", get(async || CHARGES.load(Ordering::SeqCst).to_string()));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     println!("{}", listener.local_addr()?);
