@@ -8,3 +8,4 @@ mod reused_ids;
 pub(crate) mod ruling;
 pub(crate) mod stops;
 pub(crate) mod twins;
+mod writing;

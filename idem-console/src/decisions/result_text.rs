@@ -189,7 +189,8 @@ impl ResultReader<'_> {
         }
         let is_variant = |it: &Value| match it {
             Value::Object(fields) => fields.len() == 1 && !fields.keys().any(|name| names_an_id(name)),
-            _ => it.as_str().is_some_and(|it| is_code(it) && !self.may_be_id(it)),
+            Value::String(text) => is_code(text) && !self.may_be_id(text),
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) => false,
         };
         if self.earlier.iter().any(is_variant) && is_code(word) && !is_nothing(word) {
             return format!(
@@ -239,7 +240,8 @@ fn texts_in<'a>(value: &'a Value, parent: &str, field: &str) -> Vec<&'a str> {
     match value {
         Value::Object(fields) => fields.iter().flat_map(|(name, it)| texts_in(it, name, field)).collect(),
         Value::Array(items) => items.iter().flat_map(|it| texts_in(it, parent, field)).collect(),
-        _ => Vec::from_iter(value.as_str().filter(|_| parent == field)),
+        Value::String(text) if parent == field => vec![text],
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
     }
 }
 

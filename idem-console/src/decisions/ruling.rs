@@ -4,11 +4,10 @@ use std::{fmt, time::Duration};
 
 use idem_core::{
     Policy, StoredResponse,
-    admin::{Decided, Decision, Doubt, LoggedDecision, Notes},
-    error::{Invalid, StoreErrorKind},
+    admin::{Decided, Decision, Doubt, Notes},
+    error::Invalid,
     store::{Record, state::check_resolve},
 };
-use tokio::time::sleep;
 
 use crate::text::flag::Flag;
 use crate::{
@@ -26,10 +25,6 @@ use crate::{
     text::escape::label,
     text::{format::counted, sanitize},
 };
-
-/// How often a decision is sent while its outcome is unknown, and the first pause, which doubles.
-const TRIES: u32 = 6;
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// How many bytes of a body a person is asked to check.
 const SHOWN: usize = 4096;
@@ -53,7 +48,7 @@ pub(crate) struct Terms {
 #[derive(Clone)]
 #[must_use = "nothing changes until it is passed to `Desk::decide`"]
 pub struct Ruling {
-    decision: Decision,
+    pub(super) decision: Decision,
     /// What the log of decisions adds to the reason. It has no results.
     facts: String,
     /// Those of the facts which say that a call did not happen.
@@ -133,10 +128,15 @@ pub(crate) fn resumes(case: &CaseFile) -> String {
     format!(". The {} resumes from there", next_caller(case))
 }
 
-/// Says why an operation in doubt has no effect to settle.
-fn unsettled(case: &CaseFile) -> String {
+/// Says why an operation that waits has no effect to settle.
+fn without_finding(case: &CaseFile) -> String {
     let name = case.name();
-    if case.effects().is_empty() {
+    if case.is_sealed("journal") {
+        format!("{name} cannot be settled without its keyring: {}", case.sealed().join(", and "))
+    } else if case.condition() != Condition::InDoubt {
+        let by_hand = if case.is_blocked() { ". To end it by hand, give the response" } else { "" };
+        format!("{name} needs no finding: the next request {}{by_hand}", case.next_request())
+    } else if case.effects().is_empty() {
         format!("the effects of {name} cannot be read: correct recovery_data in SQL, or give the response")
     } else {
         format!("{name} owes a void: give the response first, and only then cancel or book that call by hand")
@@ -164,18 +164,6 @@ fn of_handler(name: &str, findings: &[(String, Option<String>)]) -> Result<Rulin
 }
 
 impl Desk {
-    /// Returns the operation, unless it has changed since a person saw this version of it.
-    ///
-    /// # Errors
-    /// As for [`find_one`](Self::find_one). `Decision` if it has changed.
-    pub async fn as_seen(&self, operation: &str, version: &str) -> Result<CaseFile, Refused> {
-        let case = self.find_one(operation).await?;
-        if sanitize::bare(&sanitize::visible(version)) == case.version() {
-            return Ok(case);
-        }
-        Err(moved(&case, self.last_decision(&case).await))
-    }
-
     /// Settles each open effect: it happened, with this result, or it did not (`None`). The next request then
     /// resumes the operation.
     ///
@@ -225,20 +213,7 @@ impl Desk {
         let name = case.name();
         let open = match case.choice() {
             Choice::Nothing | Choice::TooEarly(_) => return Err(not_now(case)),
-            Choice::Answer if case.is_sealed("journal") => {
-                return refused(format!(
-                    "{name} cannot be settled without its keyring: {}",
-                    case.sealed().join(", and ")
-                ));
-            }
-            Choice::Answer if case.condition() == Condition::InDoubt => return refused(unsettled(case)),
-            Choice::Answer => {
-                let by_hand = if case.is_blocked() { ". To end it by hand, give the response" } else { "" };
-                return refused(format!(
-                    "{name} needs no finding: the next request {}{by_hand}",
-                    case.next_request()
-                ));
-            }
+            Choice::Answer => return refused(without_finding(case)),
             Choice::Handler => return of_handler(&name, findings),
             Choice::Effects(open) => open,
         };
@@ -400,65 +375,6 @@ impl Desk {
             words,
         })
     }
-
-    /// Writes a decision that was [signed](Ruling::signed). Sends it again while its outcome is unknown, which has no further effect.
-    ///
-    /// # Errors
-    /// `Decision` if the record has changed since it was seen. `Unknown`: the decision may be written, so look again. `Store`.
-    #[expect(clippy::disallowed_methods, reason = "the pause between two attempts")]
-    pub async fn decide(&self, case: &CaseFile, ruling: &Ruling, decided: &Decided) -> Result<(), Refused> {
-        let record = &case.record;
-        // At least as long as the route keeps its keys.
-        let retention = record.expires_at.duration_since(record.created_at).unwrap_or(Policy::RETENTION);
-        // The first error after which the decision may be written. A later one would say that nothing was.
-        let (mut tries, mut unknown) = (0, None);
-        loop {
-            let Err(error) = self.store.records().resolve(record, &ruling.decision, decided, retention).await
-            else {
-                return Ok(());
-            };
-            tries += 1;
-            match error.kind() {
-                StoreErrorKind::ClaimLost => {
-                    let last = self.last_decision(case).await;
-                    // After a lost reply, a request may have gone on behind this decision.
-                    let is_this = last.as_ref().is_some_and(|it| it.decided == *decided && it.at >= case.now);
-                    return match unknown {
-                        Some(_) if is_this => Ok(()),
-                        Some(error) => Err(Refused::Unknown(error)),
-                        None => Err(moved(case, last)),
-                    };
-                }
-                StoreErrorKind::Invalid => return refused(error.to_string()),
-                StoreErrorKind::Unknown => unknown = unknown.or(Some(error)),
-                StoreErrorKind::Unavailable if tries < TRIES => {}
-                StoreErrorKind::TooLate | StoreErrorKind::Unavailable | StoreErrorKind::Corrupt | _ => {
-                    return Err(unknown.map_or_else(|| error.into(), Refused::Unknown));
-                }
-            }
-            if let Some(error) = unknown.take_if(|_| tries >= TRIES) {
-                return Err(Refused::Unknown(error));
-            }
-            sleep(PAUSE * 2_u32.pow(tries)).await;
-        }
-    }
-
-    /// The last decision about this operation, if there is one and it can be read.
-    async fn last_decision(&self, case: &CaseFile) -> Option<LoggedDecision> {
-        let decisions = self.decisions(case).await.unwrap_or_default();
-        decisions.into_iter().rfind(|decision| !decision.decided.is_note())
-    }
-}
-
-/// Says that a record has changed since it was seen, and by whose decision.
-fn moved(case: &CaseFile, last: Option<LoggedDecision>) -> Refused {
-    let by = last.map_or_else(String::new, |last| {
-        format!(" The last decision is by {}: {}", last.decided.by(), last.decided.reason())
-    });
-    Refused::Decision(format!(
-        "{} has changed since you saw it. Nothing was written now. Look at it again.{by}",
-        case.name()
-    ))
 }
 
 /// Says why no decision is needed, or why it is too early.
