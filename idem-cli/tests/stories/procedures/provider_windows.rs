@@ -33,7 +33,7 @@ async fn status_of(idem: Idempotency, effect: Effect) -> StatusCode {
 fn each_line_of_the_page_is_compiled_here() {
     let blocks = PAGE.split("```rust,ignore\n").skip(1).map(|it| it.split_once("```").unwrap().0);
     let lines: Vec<_> = blocks.flat_map(str::lines).collect();
-    assert!(!lines.is_empty());
+    assert_ne!(lines, [""; 0]);
     for line in lines {
         assert!(THIS_FILE.contains(line), "{line}");
     }

@@ -64,16 +64,16 @@ mod on_postgres {
     include!("reservation/pay.rs");
 }
 
-/// The crash test of a wrong handler has to fail with this story. `change` is run before the request.
+/// The crash test of a wrong handler has to fail with this failure. `change` is run before the request.
 async fn fails<F>(
-    story: &str,
+    failure: &str,
     change: &'static str,
     provider: fn(Provider) -> Provider,
     handler: fn(Operation, SqliteStore, Bank) -> F,
 ) where
     F: Future<Output = Answer> + Send + 'static,
 {
-    rejected(SqliteHarness::start().await, story, async |trial| {
+    rejected(SqliteHarness::start().await, failure, async |trial| {
         let store = trial.harness().sqlite();
         for sql in [ORDERS, change] {
             sqlx::raw_sql(sql).execute(store.pool()).await?;

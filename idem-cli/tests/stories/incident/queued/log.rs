@@ -262,7 +262,8 @@ async fn a_stop_whose_reply_is_lost_is_not_called_a_failure() {
     it.fail(1, "POST /charges", "charge", "timed out".to_owned()).await;
     let proxy = Proxy::to(postgres().addr()).await;
     let sent = proxy.next(contains("decided_by, reason, decided_at)"), Fault::KeepReply);
-    let url = proxy.url(&it._postgres.as_ref().expect("Postgres").database);
+    let Incident { _postgres: Some(world), .. } = &it else { panic!("it is on Postgres") };
+    let url = proxy.url(&world.database);
     let cut = async {
         sent.struck().await;
         proxy.refuse(true);
