@@ -1,4 +1,4 @@
-//! The runbook's outage, and its two questions about a customer.
+//! The runbook's call in doubt, its outage, and its two questions about a customer.
 
 use std::{
     collections::BTreeMap,
@@ -14,11 +14,24 @@ use idem::{
 };
 use idem_sqlite::SqliteStore;
 
-use super::{block, paste, version};
+use super::{block, inline, paste, version};
 use crate::Said;
 
 const RUNBOOK: &str = include_str!("../../../../docs/guides/alerts.md");
 const SETTLE: &str = include_str!("../../../../docs/guides/settle.md");
+/// The id of the runbook's operation, which is random in each run.
+const OPERATION: &str = "c9aaf115-f630-4b4a-b4c4-4afe08906cf9";
+
+/// Returns the words of each line without dates, times of day and ages, on which the width of a column depends too.
+fn without_times(text: &str) -> Vec<Vec<&str>> {
+    let is_time = |word: &str| {
+        let word = word.trim_matches(['(', ')', ',']);
+        let is_age = word.strip_suffix(['s', 'm', 'h']).is_some_and(|it| it.parse::<u32>().is_ok());
+        let is_date_or_clock = word.chars().all(|it| it.is_ascii_digit() || "-:TZ".contains(it));
+        is_age || (is_date_or_clock && word.len() > 1 && word.contains(['-', ':']))
+    };
+    text.lines().map(|line| line.split_whitespace().filter(|word| !is_time(word)).collect()).collect()
+}
 
 struct Shop {
     store: SqliteStore,
@@ -64,6 +77,70 @@ impl Shop {
         let lines = block(SETTLE, heading, "sh").replace(" --why", " --yes --why");
         paste(self.folder.path(), &lines).await
     }
+
+    /// Asserts that each section of the page shows the text beside its heading.
+    fn assert_shown(&self, page: &'static str, outputs: &[(&str, String)]) {
+        let here = self.folder.path().canonicalize().expect("a folder").display().to_string();
+        let stale: Vec<_> = outputs
+            .iter()
+            .map(|(heading, printed)| (heading, printed.replace(&here, "/srv/shop")))
+            .filter(|(heading, printed)| {
+                without_times(printed) != without_times(block(page, heading, "text"))
+            })
+            .map(|(heading, printed)| format!("{heading:?} should show:\n{printed}"))
+            .collect();
+        assert!(stale.is_empty(), "{}", stale.join("\n"));
+    }
+}
+
+/// The charge of order 1111 is in doubt.
+async fn with_a_doubt() -> Shop {
+    let shop = Shop::open().await;
+    shop.charge(100, Some("ch_100")).await.expect("paid");
+    assert_eq!(shop.charge(1111, None).await, None);
+    shop.store.__elapse(Duration::from_mins(10)).await.expect("moved");
+    shop
+}
+
+#[tokio::test]
+async fn the_runbook_shows_what_the_commands_print_for_a_call_in_doubt() {
+    let shop = with_a_doubt().await;
+    let run = async |lines: &str| paste(shop.folder.path(), lines).await.text;
+    let incidents = run("idem").await;
+    let doubts = run(inline(RUNBOOK, "idem doubts")).await;
+    let shown = run(block(RUNBOOK, "Read its open calls", "sh")).await;
+    let (_, rest) = shown.split_once(", operation ").expect(&shown);
+    let operation = rest.lines().next().unwrap();
+    // A version ends with the first part of the operation's id.
+    let [real, printed] = [operation, OPERATION].map(|id| id.split('-').next().unwrap());
+    let settle = block(RUNBOOK, "Record that the call happened", "sh").replace(printed, real);
+    let settled = run(&settle.replace(" --why", " --yes --why")).await;
+
+    shop.assert_shown(
+        RUNBOOK,
+        &[
+            ("See what is wrong", incidents),
+            ("Find the operation", doubts),
+            ("Read its open calls", shown.replace(operation, OPERATION).replace(real, printed)),
+            ("Record that the call happened", settled),
+        ],
+    );
+    assert_eq!(shop.charge(1111, Some("new")).await.as_deref(), Some("ch_3QK9"));
+}
+
+#[tokio::test]
+async fn only_the_runbooks_not_done_lets_the_call_be_made_again() {
+    let not_done = block(RUNBOOK, "Record that the call was not done", "sh").trim_end();
+    let decline = inline(RUNBOOK, "--happened charge=null");
+    let declined = format!("idem settle NAME@VERSION {decline} --any-shape --why listed");
+    for (line, response) in [(not_done, "new"), (declined.as_str(), "declined")] {
+        let shop = with_a_doubt().await;
+        let shown = paste(shop.folder.path(), "idem show k1111").await;
+        let line = format!("{} --yes", line.replace("NAME@VERSION", version(&shown)));
+        let said = paste(shop.folder.path(), &line).await;
+        assert_eq!(said.code, 0, "{said:?}");
+        assert_eq!(shop.charge(1111, Some("new")).await.as_deref(), Some(response));
+    }
 }
 
 #[tokio::test]
@@ -79,12 +156,14 @@ async fn an_outage_with_declines_and_absent_rows_is_worked_through() {
         let key = shop.keys.lock().expect("no panic").get(&order).cloned().expect("a call");
         writeln!(export, "{key},{status},ch_{order}").expect("a row");
     }
-    fs::write(shop.folder.path().join("export.csv"), export).expect("written");
+    fs::write(shop.folder.path().join("export.csv"), &export).expect("written");
 
-    let said = shop.follow("Settle what was paid").await;
-    assert!(said.text.contains("decides 1 of 5") && said.text.contains("1 without a row"), "{said:?}");
-    let said = shop.follow("Settle the declines").await;
-    assert!(said.text.contains("decides 2 of 4") && !said.text.contains("Warning"), "{said:?}");
+    let paid = shop.follow("Settle what was paid").await.text;
+    assert!(paid.contains("decides 1 of 5") && paid.contains("1 without a row"), "{paid}");
+    let declined = shop.follow("Settle the declines").await.text;
+    assert!(declined.contains("decides 2 of 4") && !declined.contains("Warning"), "{declined}");
+    shop.assert_shown(SETTLE, &[("Settle what was paid", paid), ("Settle the declines", declined)]);
+    assert_eq!(export, block(SETTLE, "Export the charges", "csv"));
     // The call with two rows is still in doubt, and so is the one without a row.
     for (key, language) in [("k4", "sh"), ("k5", "text")] {
         let shown = paste(shop.folder.path(), &format!("idem show {key}")).await;

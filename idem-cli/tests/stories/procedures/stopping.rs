@@ -18,10 +18,14 @@ const PAGE: &str = include_str!("../../../../docs/guides/alerts.md");
 const HELP: &str = include_str!("../../../src/help/jobs.txt");
 const NOTICE: JobName<()> = JobName::new("notice");
 
-/// Returns the indented script of `idem jobs --help` that has these words.
+/// Returns the runbook's script that has these words, and asserts that `idem jobs --help` has the same.
 fn step(words: &str) -> &'static str {
-    let (_, section) = HELP.split_once("The jobs of one account:\n").expect("the heading");
-    section.split("\n\n").find(|it| it.starts_with("      ") && it.contains(words)).expect("a script")
+    let (_, section) = PAGE.split_once("# Stop this account\n").expect("the heading");
+    let mut blocks = section.split("```").filter_map(|code| code.strip_prefix("sh\n"));
+    let script = blocks.find(|code| code.contains(words)).expect("a script");
+    let in_one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(in_one_line(HELP).contains(&in_one_line(script)), "the help has another script than {script}");
+    script
 }
 
 /// A request of the account queues a payout, and a job that pays nothing.
