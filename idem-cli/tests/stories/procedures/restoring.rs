@@ -2,7 +2,9 @@
 
 use std::{fs, sync::Arc};
 
-use idem::{BoxError, Effect, Engine, Fault, JobName, Operation, outbox::Relay};
+use axum::{Extension, Router, http::Request, routing::post};
+use idem::{BoxError, Effect, Engine, Fault, Idempotency, JobName, Operation, outbox::Relay};
+use tower::ServiceExt as _;
 
 use super::{
     block, paste,
@@ -65,6 +67,34 @@ async fn a_restored_service_repeats_no_charge_no_open_refund_and_no_job() {
     assert_eq!(one.count("SELECT 1 FROM payments").await, 2);
     one.wait().await;
     assert_eq!(paste(folder.path(), "idem --check").await.code, 5, "the refund waits for a finding");
+}
+
+#[tokio::test]
+async fn with_the_pages_settings_a_lost_refund_is_made_again_only_for_a_client_that_counts_no_attempts() {
+    #[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Account(String);
+
+    let world = World::new().await;
+    let store = world.store.clone();
+    let engine = Engine::new(store).after_restore();
+    let idem = Idempotency::for_account::<Account>(engine).doubt_unseen();
+    for line in block(PAGE, "Tell idem about the restore", "rust,ignore").lines() {
+        assert!(include_str!("restoring.rs").contains(line), "{line} is not compiled");
+    }
+
+    let bank = Arc::<Bank>::default();
+    let shared = Arc::clone(&bank);
+    let refund = async move || shared.call("/refunds", "again");
+    let router = Router::new().route("/refunds", post(idem.at_most_once(refund)));
+    let router = router.layer(Extension(Account("acct_1".to_owned())));
+    for (key, attempt, status, refunds) in [("refund-1", Some("2"), 409, 0), ("refund-2", None, 200, 1)] {
+        let mut request = Request::post("/refunds").header("idempotency-key", key);
+        if let Some(attempt) = attempt {
+            request = request.header("idempotency-attempt", attempt);
+        }
+        let response = router.clone().oneshot(request.body(String::new()).unwrap()).await.unwrap();
+        assert_eq!((response.status().as_u16(), bank.keys("/refunds").len()), (status, refunds));
+    }
 }
 
 #[tokio::test]
