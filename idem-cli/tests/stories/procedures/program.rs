@@ -23,6 +23,7 @@ async fn reconcile(
         if doubt.open() != ["charge"] {
             continue; // a list of charges says nothing about a refund
         }
+        // A wrong `did_not_happen` charges twice, so `charge_of` has to be a consistent read, and not a search.
         let doubt = match charge_of(&doubt.provider_key("charge").hex())? {
             Some(charge) => doubt.happened("charge", &charge)?,
             None => doubt.did_not_happen("charge")?,
