@@ -4,9 +4,10 @@
 //! and step, each commit of the handler's own, and the commit of the response. Then it runs the test again for each fault at each point.
 //!
 //! ```
+//! # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
 //! use std::time::Duration;
-//! use idem_conformance::testing::{Harness, MemoryHarness, crash_test};
-//! use idem_core::{Effect, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse};
+//! use idem::testing::{Harness, MemoryHarness, crash_test};
+//! use idem::{Effect, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse};
 //!
 //! # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
 //! crash_test(MemoryHarness::start().await, async |trial| {

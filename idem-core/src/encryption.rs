@@ -6,10 +6,11 @@
 //!
 //! ```
 //! # #[cfg(all(feature = "__test", feature = "encryption"))] {
-//! use idem_core::{Engine, encryption::{Encrypted, Keyring}};
+//! # mod idem { pub use {idem_core::*, idem_memory::MemoryStore}; }
+//! use idem::{Engine, encryption::{Encrypted, Keyring}};
 //!
 //! # let key = [7; 32];
-//! let engine = Engine::new(Encrypted::new(idem_memory::MemoryStore::new(), Keyring::new(&key)?));
+//! let engine = Engine::new(Encrypted::new(idem::MemoryStore::new(), Keyring::new(&key)?));
 //! # }
 //! # Ok::<_, idem_core::error::Invalid>(())
 //! ```

@@ -58,8 +58,9 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// **Source:** RFC 9457.
 ///
 /// ```
+/// # mod idem { pub use {idem_core::*, idem_http::Problem}; }
 /// use http::StatusCode;
-/// use idem_http::Problem;
+/// use idem::Problem;
 ///
 /// let sold_out = Problem::new(StatusCode::CONFLICT, "Sold out")
 ///     .kind("https://shop.example/problems/sold-out");
@@ -165,7 +166,8 @@ impl Problem {
     /// request.
     ///
     /// ```
-    /// # use {http::StatusCode, idem_http::Problem};
+    /// # mod idem { pub use {idem_core::*, idem_http::Problem}; }
+    /// # use {http::StatusCode, idem::Problem};
     /// let refusal = Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free();
     /// // The client sends the request again with a one-time code, which a stored challenge would ignore.
     /// let challenge = Problem::new(StatusCode::UNAUTHORIZED, "Confirm with your code").leave_key_free();

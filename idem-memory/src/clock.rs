@@ -8,8 +8,9 @@ use std::{
 /// A clock that changes only when a test moves it. Clones share the time.
 ///
 /// ```
+/// # mod idem { pub use {idem_core::*, idem_memory as memory}; }
 /// use std::time::Duration;
-/// use idem_memory::ManualClock;
+/// use idem::memory::ManualClock;
 ///
 /// let clock = ManualClock::new();
 /// let before = clock.now();

@@ -4,9 +4,9 @@
 //! each method calls a pure function of [`idem_core::store::state`] under a lock.
 //!
 //! ```
+//! # mod idem { pub use {idem_core::*, idem_memory::MemoryStore}; }
 //! use std::time::Duration;
-//! use idem_core::{Fingerprint, KeyId, KeyStore, Scope, store::{ClaimOutcome, ClaimRequest}};
-//! use idem_memory::MemoryStore;
+//! use idem::{Fingerprint, KeyId, KeyStore, MemoryStore, Scope, store::{ClaimOutcome, ClaimRequest}};
 //!
 //! # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
 //! let store = MemoryStore::new();

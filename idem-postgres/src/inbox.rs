@@ -25,7 +25,8 @@ use crate::{
 /// this transaction happen exactly once.
 ///
 /// ```no_run
-/// use idem_postgres::{Inbox, PostgresStore};
+/// # mod idem { pub use {idem_core::*, idem_postgres::{self as postgres, PostgresStore}}; }
+/// use idem::{postgres::Inbox, PostgresStore};
 ///
 /// /// Credits an account. After `Ok`, acknowledge the delivery. After an error, have it delivered again.
 /// async fn credit(

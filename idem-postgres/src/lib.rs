@@ -16,8 +16,9 @@
 //! [`Inbox`] of a consumer recognises duplicates.
 //!
 //! ```no_run
+//! # mod idem { pub use {idem_core::*, idem_postgres::PostgresStore}; }
 //! # async fn open() -> Result<(), Box<dyn std::error::Error>> {
-//! use idem_postgres::PostgresStore;
+//! use idem::PostgresStore;
 //!
 //! let store = PostgresStore::connect("postgres://localhost/shop").await?;
 //! store.migrate().await?;

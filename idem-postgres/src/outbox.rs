@@ -33,8 +33,8 @@ pub(crate) const ADD: &str = "add the message";
 /// key, use [`add`](Self::add):
 ///
 /// ```no_run
-/// use idem_core::outbox::Message;
-/// use idem_postgres::PostgresStore;
+/// # mod idem { pub use {idem_core::*, idem_postgres::PostgresStore}; }
+/// use idem::{PostgresStore, outbox::Message};
 ///
 /// async fn rename(
 ///     store: &PostgresStore,
@@ -53,7 +53,8 @@ pub(crate) const ADD: &str = "add the message";
 /// `add` takes a transaction and not a connection:
 ///
 /// ```compile_fail,E0308
-/// # async fn tell(store: &idem_postgres::PostgresStore, message: idem_core::outbox::Message) {
+/// # mod idem { pub use {idem_core::*, idem_postgres::PostgresStore}; }
+/// # async fn tell(store: &idem::PostgresStore, message: idem::outbox::Message) {
 /// let mut connection = store.pool().acquire().await.unwrap();
 /// store.outbox().add(&mut *connection, message).await;
 /// # }

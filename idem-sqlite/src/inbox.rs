@@ -25,7 +25,8 @@ ON CONFLICT DO NOTHING RETURNING event";
 /// is kept for [`Settings::inbox_retention`](crate::Settings::inbox_retention), and until the next sweep.
 ///
 /// ```no_run
-/// async fn credit(store: &idem_sqlite::SqliteStore, event: &str) -> Result<(), idem_core::BoxError> {
+/// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+/// async fn credit(store: &idem::SqliteStore, event: &str) -> Result<(), idem::BoxError> {
 ///     let mut tx = store.pool().begin().await?;
 ///     if store.inbox().once(&mut tx, "ledger", event).await? {
 ///         sqlx::query("UPDATE account SET balance = balance + 1").execute(&mut *tx).await?;

@@ -4,8 +4,9 @@
 //! depends on is synced to the disk first, and all calls that wait share one commit.
 //!
 //! ```no_run
+//! # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
 //! # async fn open() -> Result<(), Box<dyn std::error::Error>> {
-//! use idem_sqlite::SqliteStore;
+//! use idem::SqliteStore;
 //!
 //! let store = SqliteStore::connect("sqlite://shop.db").await?;
 //! store.migrate().await?;

@@ -24,7 +24,8 @@ use crate::{
 /// still arrive before that.
 ///
 /// ```
-/// use idem_core::{BoxError, Policy, admin::{Admin, Decided, Doubt}};
+/// # mod idem { pub use idem_core::*; }
+/// use idem::{BoxError, Policy, admin::{Admin, Decided, Doubt}};
 ///
 /// async fn reconcile(
 ///     store: &dyn Admin,

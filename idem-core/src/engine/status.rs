@@ -44,10 +44,11 @@ impl Engine {
     ///
     /// ```
     /// # #[cfg(feature = "__test")] {
-    /// use idem_core::{Engine, KeyId, KeyStatus, Policy, Scope, store::Key};
+    /// # mod idem { pub use {idem_core::*, idem_memory::MemoryStore}; }
+    /// use idem::{Engine, KeyId, KeyStatus, Policy, Scope, store::Key};
     ///
     /// # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
-    /// # let engine = Engine::new(idem_memory::MemoryStore::new());
+    /// # let engine = Engine::new(idem::MemoryStore::new());
     /// let id = KeyId::new(Scope::new(42)?, Key::new("order-7")?);
     /// assert_eq!(engine.status(&id).await?, KeyStatus::Unknown);
     /// assert_eq!(engine.cancel(&id, &Policy::default()).await?, KeyStatus::Cancelled);

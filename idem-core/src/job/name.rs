@@ -20,8 +20,9 @@ use crate::{
 /// those of a [`Job`] with the same name.
 ///
 /// ```
+/// # mod idem { pub use idem_core::*; }
 /// use std::time::{Duration, SystemTime};
-/// use idem_core::{Delayed, JobName};
+/// use idem::{Delayed, JobName};
 ///
 /// const RECEIPT: JobName<String> = JobName::new("receipt");
 /// const RENEWAL: JobName<u64, (), Delayed> =
@@ -31,17 +32,18 @@ use crate::{
 /// let receipt = RECEIPT.message("order 7", "a book".to_owned())?;
 /// let next_year = SystemTime::now() + Duration::from_hours(365 * 24);
 /// let renewal = RENEWAL.message_at(("subscription 7", 2, 0), 7, next_year)?;
-/// # Ok::<_, idem_core::BoxError>(())
+/// # Ok::<_, idem::BoxError>(())
 /// ```
 ///
 /// If a name is known only at run time, make it once at the start, and keep it in your state:
 ///
 /// ```
-/// # use idem_core::JobName;
+/// # mod idem { pub use idem_core::*; }
+/// # use idem::JobName;
 /// # let provider = "acme";
 /// let payout: JobName<u64> = JobName::new(format!("payout through {provider}").leak());
 /// assert_eq!(payout.message("invoice 7", 500)?.topic(), "idem.job.payout_through_acme");
-/// # Ok::<_, idem_core::BoxError>(())
+/// # Ok::<_, idem::BoxError>(())
 /// ```
 ///
 /// # Keys and inputs

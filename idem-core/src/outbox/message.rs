@@ -26,7 +26,8 @@ const MAX_NAME_BYTES: usize = 255;
 /// A message to other systems: a topic, headers, and a payload that is published byte for byte.
 ///
 /// ```
-/// use idem_core::outbox::Message;
+/// # mod idem { pub use idem_core::*; }
+/// use idem::outbox::Message;
 ///
 /// let message = Message::json("order.charged", &serde_json::json!({ "order": 42 }))?
 ///     .header("tenant", "7")?

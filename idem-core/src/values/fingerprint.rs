@@ -68,7 +68,8 @@ impl fmt::Debug for Fingerprint {
 /// # Examples
 ///
 /// ```
-/// use idem_core::{Fingerprint, fingerprint::Comparison};
+/// # mod idem { pub use idem_core::*; }
+/// use idem::{Fingerprint, fingerprint::Comparison};
 ///
 /// let request = || Fingerprint::of("queue payouts").field("tenant", "acme").body(b"pay 10");
 /// let recorded = request().finish().current();

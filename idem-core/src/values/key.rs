@@ -107,7 +107,8 @@ impl Key {
     /// find its record.
     ///
     /// ```
-    /// use idem_core::store::Key;
+    /// # mod idem { pub use idem_core::*; }
+    /// use idem::store::Key;
     ///
     /// assert_ne!(Key::digest("Zoë 1"), Key::digest("Zoë 2"));
     /// assert_eq!(Key::digest("Zoë 1").as_str().len(), 64);

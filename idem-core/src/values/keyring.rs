@@ -47,7 +47,8 @@ pub(crate) const OVERHEAD: usize = HEADER + 16;
 ///
 /// ```
 /// # #[cfg(feature = "encryption")] {
-/// use idem_core::encryption::Keyring;
+/// # mod idem { pub use idem_core::*; }
+/// use idem::encryption::Keyring;
 ///
 /// let (new, old) = ("22".repeat(32), "11".repeat(32)); // from `openssl rand -hex 32`
 /// let keyring: Keyring = format!("{new}, {old}, strict").parse()?;

@@ -39,7 +39,8 @@ impl ProviderKey {
     /// is still charged. So treat a 400 as a decline only if this method returns `false`:
     ///
     /// ```
-    /// use idem_core::{Fault, engine::ProviderKey};
+    /// # mod idem { pub use idem_core::*; }
+    /// use idem::{Fault, engine::ProviderKey};
     ///
     /// enum Payment {
     ///     Paid,

@@ -19,9 +19,9 @@ use crate::{
 /// [`finisher`](crate::Idempotency::finisher). Otherwise nothing finishes a request whose client has left.
 ///
 /// ```
+/// # mod idem { pub use {idem_core::*, idem_http::{self as http, Idempotency, Problem, Reply}}; }
 /// use axum::{Json, Router, http::StatusCode, routing::post};
-/// use idem_core::StoredResponse;
-/// use idem_http::{Idempotency, OperationSlot, Problem, Reply};
+/// use idem::{Idempotency, Problem, Reply, StoredResponse, http::OperationSlot};
 ///
 /// async fn note(op: OperationSlot, text: String) -> Result<Reply, Problem> {
 ///     let op = op.take()?;

@@ -19,20 +19,22 @@ impl<H: OperationHandler<T, S>, T: 'static, S: Send + Sync + 'static> Resumable<
     /// idem does not see what you read from the whole request, so check those extensions with a crash test.
     ///
     /// ```
+    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
     /// use axum::{Router, http::HeaderMap};
-    /// use idem_core::{Operation, service::Service};
+    /// use idem::{Operation, service::Service};
     ///
     /// async fn pay(op: Operation, headers: HeaderMap) {}
     ///
-    /// fn routes(service: &mut Service<()>, idem: &idem_http::Idempotency) -> Router {
+    /// fn routes(service: &mut Service<()>, idem: &idem::Idempotency) -> Router {
     ///     service.route("POST /payments", idem.resumable(pay).reads_headers(["x-currency"]))
     /// }
     /// ```
     ///
     /// ```compile_fail,E0277
-    /// # use {axum::{Router, http::HeaderMap}, idem_core::{Operation, service::Service}};
+    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
+    /// # use {axum::{Router, http::HeaderMap}, idem::{Operation, service::Service}};
     /// # async fn pay(op: Operation, headers: HeaderMap) {}
-    /// # fn routes(service: &mut Service<()>, idem: &idem_http::Idempotency) -> Router {
+    /// # fn routes(service: &mut Service<()>, idem: &idem::Idempotency) -> Router {
     /// service.route("POST /payments", idem.resumable(pay))
     /// # }
     /// ```

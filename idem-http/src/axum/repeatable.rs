@@ -45,9 +45,10 @@ impl Idempotency {
     /// [`optional`](Self::optional), it runs without protection.
     ///
     /// ```
+    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
     /// use axum::{Router, routing::post};
     ///
-    /// fn routes(idem: &idem_http::Idempotency) -> Router {
+    /// fn routes(idem: &idem::Idempotency) -> Router {
     ///     Router::new().route("/payments", post(idem.repeatable(async || "paid")))
     /// }
     /// ```

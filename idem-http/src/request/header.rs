@@ -110,9 +110,10 @@ impl KeyHeader {
 /// does.
 ///
 /// ```
-/// assert_eq!(idem_http::parse_key(r#""order-42""#)?, idem_http::parse_key("order-42")?);
-/// assert!(idem_http::parse_key("undefined").is_err());
-/// # Ok::<_, idem_core::error::Invalid>(())
+/// # mod idem { pub use {idem_core::*, idem_http as http}; }
+/// assert_eq!(idem::http::parse_key(r#""order-42""#)?, idem::http::parse_key("order-42")?);
+/// assert!(idem::http::parse_key("undefined").is_err());
+/// # Ok::<_, idem::error::Invalid>(())
 /// ```
 ///
 /// # Errors

@@ -22,11 +22,11 @@ use crate::Rejection;
 /// [`Rejection::problem`] as the response.
 ///
 /// ```
+/// # mod idem { pub use {idem_core::*, idem_http::{self as http, Problem}}; }
 /// use std::convert::Infallible;
 /// use http::{Request, Response};
 /// use http_body_util::Full;
-/// use idem_core::StoredResponse;
-/// use idem_http::{Problem, take_operation};
+/// use idem::{Problem, StoredResponse, http::take_operation};
 ///
 /// type Body = Full<bytes::Bytes>;
 ///

@@ -40,7 +40,8 @@ impl Idempotency {
     /// `running` has to retry, even without `needs_retry`.
     ///
     /// ```
-    /// # fn routes(idem: idem_http::Idempotency) -> axum::Router {
+    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
+    /// # fn routes(idem: idem::Idempotency) -> axum::Router {
     /// axum::Router::new().route("/keys", axum::routing::get(idem.status()).delete(idem.cancel()))
     /// # }
     /// ```

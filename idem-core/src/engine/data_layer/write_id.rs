@@ -14,7 +14,8 @@ const MAX_ID: usize = 255;
 /// A write has to return a [`Written`], which only this id makes:
 ///
 /// ```
-/// # use idem_core::{BoxError, engine::data_layer::*};
+/// # mod idem { pub use idem_core::*; }
+/// # use idem::{BoxError, engine::data_layer::*};
 /// # async fn insert(_: DoneRow) -> Result<u64, BoxError> { Ok(1) }
 /// async fn add_unit(id: WriteId) -> Result<Written<i64>, BoxError> {
 ///     id.insert_with(7, insert).await
@@ -24,7 +25,8 @@ const MAX_ID: usize = 255;
 /// So a write that inserts no id does not compile:
 ///
 /// ```compile_fail,E0308
-/// # use idem_core::{BoxError, engine::data_layer::*};
+/// # mod idem { pub use idem_core::*; }
+/// # use idem::{BoxError, engine::data_layer::*};
 /// async fn add_unit(id: WriteId) -> Result<Written<i64>, BoxError> {
 ///     Ok(7)
 /// }
@@ -34,7 +36,8 @@ const MAX_ID: usize = 255;
 /// retries its own transaction has to return the error instead, and the client's retry repeats the write.
 ///
 /// ```compile_fail,E0382
-/// # use idem_core::{BoxError, engine::data_layer::*};
+/// # mod idem { pub use idem_core::*; }
+/// # use idem::{BoxError, engine::data_layer::*};
 /// # async fn insert(_: DoneRow) -> Result<u64, BoxError> { Ok(1) }
 /// async fn add_unit(id: WriteId) -> Result<Written<i64>, BoxError> {
 ///     let _first = id.insert_with(7, insert).await?;
