@@ -90,16 +90,38 @@ const WITHOUT_FAILED_WRITES: &str =
 
 /// Runs `test` without a fault, and then once for each fault. Returns the number of faults that it survived.
 ///
+/// ```
+/// # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
+/// use idem::testing::{Harness, MemoryHarness, crash_test};
+/// # async fn buy_a_book(_: &idem::testing::Trial<MemoryHarness>, _: &idem::testing::Provider) -> Result<(), idem::BoxError> { Ok(()) }
+///
+/// # async fn example() {
+/// crash_test(MemoryHarness::start().await, async |trial| {
+///     let bank = trial.provider("bank");
+///     buy_a_book(trial, &bank).await?; // yours: starts the service in the trial, and sends a request
+///     assert_eq!(bank.ledger(), ["a book"]);
+///     Ok(())
+/// })
+/// .await;
+/// # }
+/// ```
+///
+/// `examples/crash_test.rs` has a whole test of an axum handler on SQLite.
+///
 /// Each [`Trial`] begins with an empty store. So `test` creates its tables, providers and application, sends
 /// one request or runs its jobs through the trial, and asserts what has to be true afterwards.
 ///
 /// # Panics
-/// With the story of the first trial that fails: if `test` panics or returns an error, if the request never
-/// reaches [`Trial::engine`], if no retry can finish the operation, if a replay differs from the response, or
-/// if a [`Provider`] does something twice, gets two inputs under one key, or gets the client's own key. Also if
-/// the handler goes on while a call is open, or if a closure returns a value after its reply was lost. Also if
-/// the trial's worker lacks the route of the stored request, or if it has a handler that stores none and the
-/// request is not stored. With a service, also for the mistakes that [`Trial::start`] names.
+/// With the story of the first trial that fails. A trial fails if:
+///
+/// * `test` panics or returns an error;
+/// * the request never reaches [`Trial::engine`];
+/// * no retry can finish the operation, or a replay differs from the response;
+/// * a [`Provider`] does something twice, gets two inputs under one key, or gets the client's own key;
+/// * the handler goes on while a call is open, or a closure returns a value after its reply was lost;
+/// * the trial's worker lacks the route of the stored request, or it has a handler that stores none and the
+///   request is not stored;
+/// * a service makes one of the mistakes that [`Trial::start`] names.
 ///
 /// # Cancel safety
 /// Dropping the future ends the test without a verdict.

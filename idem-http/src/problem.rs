@@ -22,18 +22,52 @@ use crate::{
 /// The longest `Retry-After` that is sent. After a longer wait, many clients do not come back.
 pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 
-/// An error that is sent as `application/problem+json`.
+/// The error of a handler, which is sent as `application/problem+json`.
 ///
-/// `?` turns every type that implements `Error` into a problem. Errors of this project keep their meaning,
-/// such as "retry with the same key". Any other error is logged, and the client gets a 500 without details.
-/// Use [`Problem::new`] for a refusal that the client has to read. A problem is never cached.
+/// ```
+/// # #[cfg(feature = "axum")] {
+/// # mod idem { pub use {idem_core::*, idem_http::{Problem, Reply}}; }
+/// use axum::{Json, http::StatusCode};
+/// use idem::{Operation, Problem, Reply};
 ///
-/// If a handler returns a problem, the status decides, as for any other response: 408, 425, 429 and 5xx do
-/// not end the operation, and any other 4xx is final and is replayed. If the handler did nothing, return
-/// [`Problem::not_done`].
+/// async fn order(op: Operation, Json(count): Json<u32>) -> Result<Reply<Json<u32>>, Problem> {
+///     if count > 9 {
+///         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "Order at most nine"));
+///     }
+///     Ok(op.complete((StatusCode::CREATED, Json(count))).await?)
+/// }
+/// # }
+/// ```
 ///
-/// The member `message` repeats the detail, or else the title, because many web clients show it. The member `error` repeats the content in Stripe's format, without which Stripe's SDK for Node.js treats
-/// any status as a success.
+/// Use [`Problem::new`] for an error that the client has to read. As for any other response, the status
+/// decides what a retry gets:
+///
+/// | the handler returns | a retry |
+/// |---|---|
+/// | a 5xx, 408, 425 or 429 | finds the operation unfinished, so a resumable handler runs again |
+/// | any other 4xx | gets the same response, since idem stores it as final |
+/// | a 4xx with [`leave_key_free`](Self::leave_key_free), before the first step or effect | starts afresh |
+///
+/// **Never return a 4xx after the card has been charged.** That response is final, so the payment is never
+/// booked. If the handler did nothing and the client is to try again later, return [`Problem::not_done`].
+///
+/// `?` turns every type that implements `Error` into a problem. The errors of idem keep their meaning, such
+/// as "retry with the same key". Any other error is logged, and the client gets a 500 without details:
+///
+/// ```
+/// # mod idem { pub use {idem_core::*, idem_http::Problem}; }
+/// use idem::Problem;
+///
+/// let problem: Problem = std::io::Error::other("password=hunter2").into();
+/// let response = problem.response::<bytes::Bytes>();
+/// assert_eq!(response.status(), 500);
+/// assert_eq!(response.headers()["content-type"], "application/problem+json");
+/// assert!(!format!("{:?}", response.body()).contains("hunter2"));
+/// ```
+///
+/// A problem is never cached.
+///
+/// # The problems of idem's errors
 ///
 /// An error of the engine becomes a problem by its [`ErrorKind`]:
 ///
@@ -55,21 +89,13 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// `not-done`, because the worker may still finish the request. A retry that cannot claim its key still gets
 /// `store-unavailable`, which says nothing about earlier attempts.
 ///
+/// # Members for other clients
+///
+/// The member `message` repeats the detail, or else the title, because many web clients show it. The member
+/// `error` repeats the content in Stripe's format, without which Stripe's SDK for Node.js treats any status
+/// as a success.
+///
 /// **Source:** RFC 9457.
-///
-/// ```
-/// # mod idem { pub use {idem_core::*, idem_http::Problem}; }
-/// use http::StatusCode;
-/// use idem::Problem;
-///
-/// let sold_out = Problem::new(StatusCode::CONFLICT, "Sold out")
-///     .kind("https://shop.example/problems/sold-out");
-/// let response = sold_out.response::<bytes::Bytes>();
-/// assert_eq!(response.headers()["content-type"], "application/problem+json");
-///
-/// let leaky: Problem = std::io::Error::other("password=hunter2").into();
-/// assert!(!format!("{:?}", leaky.response::<bytes::Bytes>().body()).contains("hunter2"));
-/// ```
 #[derive(Clone)]
 pub struct Problem {
     status: StatusCode,
@@ -92,8 +118,17 @@ impl Problem {
         Rejection::NotDone.problem()
     }
 
-    /// Converts an error as `?` does, also one that is no `Error`, such as a [`BoxError`] or an
-    /// `anyhow::Error`: `.map_err(Problem::from_error)?`.
+    /// Converts an error as `?` does, also one that `?` cannot convert, such as a [`BoxError`] or an `anyhow::Error`.
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_http::Problem}; }
+    /// use idem::{BoxError, Problem};
+    /// # async fn load_price(_: &str) -> Result<u64, BoxError> { Ok(5000) }
+    ///
+    /// async fn price(item: &str) -> Result<u64, Problem> {
+    ///     load_price(item).await.map_err(Problem::from_error)
+    /// }
+    /// ```
     pub fn from_error(error: impl Into<BoxError>) -> Self {
         let any: BoxError = match error.into().downcast::<StoreError>() {
             Ok(error) => Box::new(idem_core::Error::from(*error)),
@@ -120,7 +155,17 @@ impl Problem {
         }
     }
 
-    /// Creates a problem of type `about:blank`.
+    /// Creates a problem with a status, and a title that the client gets to read. Its type is `about:blank`,
+    /// unless you set a [`kind`](Self::kind).
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_http::Problem}; }
+    /// use idem::Problem;
+    /// # use http::StatusCode;
+    ///
+    /// let sold_out = Problem::new(StatusCode::GONE, "Sold out").kind("https://shop.example/problems/sold-out");
+    /// assert_eq!(sold_out.status(), 410);
+    /// ```
     pub fn new(status: StatusCode, title: impl Into<Cow<'static, str>>) -> Self {
         Self {
             status,
@@ -159,12 +204,6 @@ impl Problem {
 
     /// Does not store this 4xx, so that the client can correct its request and send it with the same key.
     ///
-    /// Use it for a check that comes before all effects and steps; recorded values do not count. Later it
-    /// changes nothing, not even inside the first step, and the problem is final like any 4xx. If a step finds something
-    /// only busy, return a 503, after which the client retries with the same key. In a handler that runs at most once, it is
-    /// your promise that nothing was done. If an earlier attempt got a 5xx, the key stays bound to its
-    /// request.
-    ///
     /// ```
     /// # mod idem { pub use {idem_core::*, idem_http::Problem}; }
     /// # use {http::StatusCode, idem::Problem};
@@ -172,6 +211,13 @@ impl Problem {
     /// // The client sends the request again with a one-time code, which a stored challenge would ignore.
     /// let challenge = Problem::new(StatusCode::UNAUTHORIZED, "Confirm with your code").leave_key_free();
     /// ```
+    ///
+    /// Use it for a check that comes before all effects and steps; recorded values do not count. Later it
+    /// changes nothing, not even inside the first step, and the problem is final like any 4xx. If a step
+    /// finds something only busy, return a 503, after which the client retries with the same key.
+    ///
+    /// If an earlier attempt got a 5xx, the key stays bound to its request. In a handler that runs at most
+    /// once, this method is your promise that nothing was done.
     #[must_use]
     pub fn leave_key_free(self) -> Self {
         Self { frees_key: true, ..self }

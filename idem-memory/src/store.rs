@@ -28,7 +28,22 @@ use crate::{
     shard::Shards,
 };
 
-/// A store in the memory of the process. Clones share the records.
+/// A store in the memory of the process, for tests and examples. Clones share the records.
+///
+/// ```
+/// # mod idem { pub use {idem_core::*, idem_memory::MemoryStore}; }
+/// use idem::{Engine, MemoryStore, Service};
+///
+/// let store = MemoryStore::new();
+/// let engine = Engine::new(store.clone());
+/// let service = Service::without_outbox(&engine, &store, ());
+/// ```
+///
+/// A restart forgets every key, so a retry after it runs the handler again. This store has no transactions
+/// for your rows, and cannot queue jobs or events. A service that moves money uses `SqliteStore` or
+/// `PostgresStore`.
+///
+/// # If the store is full
 ///
 /// A store that has reached [`max_records`](Self::max_records) or [`max_bytes`](Self::max_bytes) deletes
 /// expired records to make room. If there are none, it refuses new keys with `Unavailable`. It never deletes

@@ -101,6 +101,19 @@ impl Inbox {
     /// Returns whether this is the first delivery of `event` to `consumer`, and marks the event in this
     /// transaction if it is.
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_postgres::PostgresStore}; }
+    /// # async fn example(store: idem::PostgresStore, event_id: &str) -> Result<(), idem::BoxError> {
+    /// let mut tx = store.pool().begin().await?;
+    /// if store.inbox().once(&mut tx, "ledger", event_id).await? {
+    ///     sqlx::query("UPDATE account SET balance = balance + 1").execute(&mut *tx).await?;
+    /// }
+    /// store.commit(tx).await?; // acknowledge the event only after this
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// For a provider's webhook, also check that the payment's row exists, as rule 11 in `docs/rules.md` shows.
+    ///
     /// Each `consumer` name has its own markers, so a renamed consumer starts without any. If another
     /// transaction is processing the same event, the call waits for it, for at most
     /// [`Settings::lock_timeout`]. If that transaction commits, this delivery is not the first. If it rolls
@@ -110,18 +123,22 @@ impl Inbox {
     /// opposite orders can deadlock. Use [`once_each`](Self::once_each) for several events. If you roll back
     /// to a savepoint, marker and rows must be on the same side of it.
     ///
-    /// During a `REINDEX CONCURRENTLY` of the inbox, one of two simultaneous deliveries of an event can fail
-    /// with SQLSTATE 23505. That aborts your transaction, so have the event delivered again.
-    ///
     /// # Errors
-    /// `Invalid` unless both names are 1 to 255 bytes without NUL. `Unavailable` for every temporary failure:
-    /// the transaction can no longer be committed, and nothing of it was done, so have the event delivered
-    /// again. This includes a wait that took too long. Above READ COMMITTED it also includes a delivery that
-    /// was committed after this transaction began (40001). With a synchronous standby it includes a duplicate
-    /// whose marker the standby has not confirmed.
+    /// * `Invalid`: a name is not 1 to 255 bytes without NUL.
+    /// * `Unavailable`, for every temporary failure: the transaction can no longer be committed, and nothing
+    ///   of it was done, so have the event delivered again.
+    ///
+    /// A wait that takes too long is such a failure. Above READ COMMITTED, so is a delivery that was
+    /// committed after this transaction began (40001). With a synchronous standby, so is a duplicate whose
+    /// marker the standby has not confirmed.
     ///
     /// # Cancel safety
     /// A dropped call may have marked the event in the transaction. Roll it back.
+    ///
+    /// # While you rebuild the index
+    ///
+    /// During a `REINDEX CONCURRENTLY` of the inbox, one of two simultaneous deliveries of an event can fail
+    /// with SQLSTATE 23505. That aborts your transaction, so have the event delivered again.
     pub async fn once(
         &self,
         tx: &mut Transaction<'_, Postgres>,

@@ -40,7 +40,21 @@ pub struct Inbox {
 }
 
 impl SqliteStore {
-    /// Returns the inbox, which works in your own transactions on this file.
+    /// Returns the inbox, which remembers the events that you have processed, so that you can ignore a second
+    /// delivery.
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+    /// # async fn example(store: idem::SqliteStore, event_id: &str) -> Result<(), idem::BoxError> {
+    /// let mut tx = store.pool().begin().await?;
+    /// if store.inbox().once(&mut tx, "ledger", event_id).await? {
+    ///     sqlx::query("UPDATE account SET balance = balance + 1").execute(&mut *tx).await?;
+    /// }
+    /// store.commit(tx).await?; // acknowledge the event only after this
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The inbox works in your own transactions on this file.
     pub fn inbox(&self) -> Inbox {
         Inbox { store: self.clone() }
     }
@@ -49,10 +63,23 @@ impl SqliteStore {
 impl Inbox {
     /// Returns whether this is the first delivery of `event` to `consumer`, and marks it in this transaction.
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+    /// # async fn example(store: idem::SqliteStore, event_id: &str) -> Result<(), idem::BoxError> {
+    /// let mut tx = store.pool().begin().await?;
+    /// if store.inbox().once(&mut tx, "ledger", event_id).await? {
+    ///     sqlx::query("UPDATE account SET balance = balance + 1").execute(&mut *tx).await?;
+    /// }
+    /// store.commit(tx).await?; // acknowledge the event only after this
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// For a provider's webhook, also check that the payment's row exists, as rule 11 in `docs/rules.md` shows.
+    ///
     /// # Errors
-    /// `Invalid` unless both names are 1 to 255 bytes without NUL. `Unavailable` if the file is busy, also at
-    /// once if the transaction has read before and another one has written since. Roll back then, and have
-    /// the event delivered again.
+    /// * `Invalid`: a name is not 1 to 255 bytes without NUL.
+    /// * `Unavailable`: the file is busy. This comes at once if the transaction has read before, and another
+    ///   transaction has written since. Roll back, and have the event delivered again.
     ///
     /// # Cancel safety
     /// A dropped call may have marked the event in the transaction. Roll it back.

@@ -26,9 +26,18 @@ impl SqliteStore {
     /// Creates the tables and indexes that are missing, in one transaction. Every process may call it at its
     /// start.
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+    /// # async fn example(store: idem::SqliteStore) -> Result<(), idem::BoxError> {
+    /// store.migrate().await?;
+    /// store.check().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
-    /// `Invalid` if the tables are from a newer release, or another table has one of their names.
-    /// `Unavailable` if the file is busy or cannot be written. After `Unknown`, call it again.
+    /// * `Invalid`: the tables are from a newer release, or another table has one of their names.
+    /// * `Unavailable`: the file is busy or cannot be written.
+    /// * `Unknown`: call it again.
     ///
     /// # Cancel safety
     /// A dropped call has created all tables or none.
@@ -89,8 +98,19 @@ impl SqliteStore {
     /// Checks that the tables exist, that a commit succeeds, and that the clock is not behind the last write.
     /// Logs a warning if the last write is more than a day old, or if all users may read the file.
     ///
+    /// Call it at every start, after [`migrate`](Self::migrate):
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+    /// # async fn example(store: idem::SqliteStore) -> Result<(), idem::BoxError> {
+    /// store.migrate().await?;
+    /// store.check().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
-    /// `Invalid` with the remedy; the errors of every write.
+    /// * `Invalid`: a check has failed. The message has the remedy.
+    /// * The errors of every write.
     ///
     /// # Cancel safety
     /// It changes no record.

@@ -22,15 +22,37 @@ use crate::{
     records::group::Queue,
 };
 
-/// A store in a SQLite file. Clones share its connections.
+/// A store that keeps the keys in a SQLite file, beside your own tables. Use it if your service runs on one machine.
 ///
-/// A thread of the store copies new commits from SQLite's log into the file once a second. Dropping the last
-/// clone does so too, and blocks until that is done.
+/// ```
+/// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+/// use idem::{Engine, SqliteStore};
+///
+/// # async fn example() -> Result<(), idem::BoxError> {
+/// let store = SqliteStore::connect("sqlite://shop.db").await?;
+/// store.migrate().await?; // creates or updates idem's tables
+/// store.check().await?; // fails if the database is not fit for use
+/// let engine = Engine::new(store.clone());
+/// # Ok(()) }
+/// ```
+///
+/// Clones of the store share their connections.
+///
+/// | to | call |
+/// |---|---|
+/// | write your rows together with the response | [`begin`](Self::begin), and then [`tx.complete`](crate::OperationTx::complete) |
+/// | write your rows before a call, such as a reservation | [`step`](Self::step) |
+/// | read, or write outside an operation | [`pool`](Self::pool) |
+/// | ignore an event that is delivered twice | [`inbox`](Self::inbox) and [`commit`](Self::commit) |
+///
+/// `docs/guides/sqlite.md` describes the files and their backups.
 ///
 /// # The write-ahead log
 ///
-/// An open read makes SQLite's write-ahead log (WAL) grow, and past 32 MB the store pauses all writes for up
-/// to a second.
+/// A thread of the store copies new commits from SQLite's write-ahead log (WAL) into the file once a second.
+/// Dropping the last clone does so too, and blocks until that is done.
+///
+/// An open read makes the WAL grow, and past 32 MB the store pauses all writes for up to a second.
 ///
 /// # Erased content
 ///
@@ -65,10 +87,20 @@ pub struct SqliteStore {
 impl SqliteStore {
     /// Opens `sqlite://relative.db` or `sqlite:///absolute.db` with the default [`Settings`].
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+    /// use idem::SqliteStore;
+    ///
+    /// # async fn example() -> Result<(), idem::BoxError> {
+    /// let store = SqliteStore::connect("sqlite://shop.db").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// A missing file is created, readable only by its owner, unless the URL ends in `?mode=rw`.
     ///
     /// # Errors
-    /// As for [`with`](Self::with). `Invalid` for another kind of URL, or an unknown parameter.
+    /// * `Invalid`: the URL is of another kind, or has an unknown parameter.
+    /// * The errors of [`with`](Self::with).
     pub async fn connect(url: &str) -> Result<Self, StoreError> {
         Self::open(url, Settings::new()).await
     }
@@ -127,6 +159,17 @@ impl SqliteStore {
 
     /// Returns a pool of 10 connections for your own statements. The store does not use it.
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+    /// # async fn example(store: idem::SqliteStore) -> Result<(), idem::BoxError> {
+    /// let select = sqlx::query_scalar("SELECT state FROM orders WHERE id = $1").bind("ORD-5501");
+    /// let state: Option<String> = select.fetch_optional(store.pool()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// In a handler or a job, write through [`begin`](Self::begin) or [`step`](Self::step) instead. A
+    /// statement on the pool is committed by itself, so the run after a crash would write its row again.
+    ///
     /// A task that has the write lock gets a pool of its own from this call, so that its reads never queue
     /// behind writers that wait for it. A clone that was made before is the shared pool. Do not write through
     /// either while you hold a transaction: the write would wait for that transaction, and fail.
@@ -168,15 +211,29 @@ impl SqliteStore {
     /// Commits a transaction of yours, such as a consumer's. Unlike sqlx's own `commit`, it fails if the file
     /// was deleted meanwhile. If this task has added a job, it wakes the store's relays.
     ///
-    /// Do not go on after a timeout around a savepoint, or after an error that rolls back, such as a full
-    /// disk or `RAISE(ROLLBACK)`. The transaction may have ended, so later statements would commit alone.
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }
+    /// # async fn example(store: idem::SqliteStore, event_id: &str) -> Result<(), idem::BoxError> {
+    /// let mut tx = store.pool().begin().await?;
+    /// if store.inbox().once(&mut tx, "ledger", event_id).await? {
+    ///     sqlx::query("UPDATE account SET balance = balance + 1").execute(&mut *tx).await?;
+    /// }
+    /// store.commit(tx).await?; // acknowledge the event only after this
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
-    /// `Unknown` if the transaction may be committed: do not acknowledge its event. `Unavailable` if the disk
-    /// is full. `Invalid` if the transaction has ended, or a savepoint is still open.
+    /// * `Unknown`: the transaction may be committed. Do not acknowledge its event.
+    /// * `Unavailable`: the disk is full.
+    /// * `Invalid`: the transaction has ended, or a savepoint is still open.
     ///
     /// # Cancel safety
     /// A dropped call may have committed.
+    ///
+    /// # If you use savepoints, or recover from errors
+    ///
+    /// Do not go on after a timeout around a savepoint, or after an error that rolls back, such as a full
+    /// disk or `RAISE(ROLLBACK)`. The transaction may have ended, so later statements would commit alone.
     pub async fn commit(&self, mut tx: Transaction<'static, Sqlite>) -> Result<(), StoreError> {
         named("commit", async {
             self.database.pools.release(tokio::task::try_id());

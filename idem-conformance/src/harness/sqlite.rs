@@ -69,6 +69,14 @@ impl SqliteHarness {
     }
 
     /// Returns the store, for the state of your application.
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_conformance as conformance}; }
+    /// # async fn example(harness: &idem::conformance::SqliteHarness) -> Result<(), idem::BoxError> {
+    /// let store = harness.sqlite(); // in a crash test, `trial.harness().sqlite()`
+    /// sqlx::query("CREATE TABLE orders (item text, charge text)").execute(store.pool()).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn sqlite(&self) -> SqliteStore {
         self.store.clone()
     }

@@ -218,6 +218,15 @@ impl Provider {
     }
 
     /// Returns the inputs that were carried out, the oldest first.
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
+    /// # async fn example(trial: &idem::testing::Trial<idem::testing::MemoryHarness>) -> Result<(), idem::BoxError> {
+    /// let bank = trial.provider("bank");
+    /// // Give a clone of `bank` to your application, and send the request. Then:
+    /// assert_eq!(bank.ledger(), ["a book"]);
+    /// # Ok(()) }
+    /// ```
     pub fn ledger(&self) -> Vec<String> {
         self.tell(None);
         self.stage.read(|state| self.standing(state).map(|entry| entry.input.clone()).collect())

@@ -72,6 +72,15 @@ pub struct Trial<H> {
 
 impl<H: Harness> Trial<H> {
     /// Returns the harness, which has the store and lets time pass.
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
+    /// use idem::testing::Harness;
+    ///
+    /// # async fn example(trial: &idem::testing::Trial<idem::testing::MemoryHarness>) -> Result<(), idem::BoxError> {
+    /// let store = trial.harness().store();
+    /// # Ok(()) }
+    /// ```
     pub fn harness(&self) -> &H {
         &self.harness
     }
@@ -86,6 +95,15 @@ impl<H: Harness> Trial<H> {
     }
 
     /// Returns the fake provider with this name, whose ledger is empty at the start of the trial.
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
+    /// # async fn example(trial: &idem::testing::Trial<idem::testing::MemoryHarness>) -> Result<(), idem::BoxError> {
+    /// let bank = trial.provider("bank");
+    /// // Give a clone of `bank` to your application, and send the request. Then:
+    /// assert_eq!(bank.ledger(), ["a book"]);
+    /// # Ok(()) }
+    /// ```
     pub fn provider(&self, name: impl Into<String>) -> Provider {
         Provider::new(self.stage.clone(), name.into())
     }
@@ -126,6 +144,15 @@ impl<H: Harness> Trial<H> {
     /// Sends a request with the fault of this trial, retries it up to three times, and returns the last
     /// response. Then it checks that a replay gets the same status and body.
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
+    /// # use http::Request;
+    /// # async fn example(trial: &idem::testing::Trial<idem::testing::MemoryHarness>, router: impl tower::Service<http::Request<String>, Response = http::Response<String>, Error = idem::BoxError> + Clone) -> Result<(), idem::BoxError> {
+    /// let request = Request::post("/charges").header("idempotency-key", "order-42").body("a book".to_owned())?;
+    /// assert_eq!(trial.send(&router, &request).await.status(), 201);
+    /// # Ok(()) }
+    /// ```
+    ///
     /// `app` is an axum router or another tower service. For a router, the body can be a `String`.
     pub async fn send<S, B, C>(&self, app: &S, request: &Request<B>) -> Response<Bytes>
     where
@@ -140,6 +167,15 @@ impl<H: Harness> Trial<H> {
 
     /// Sends a request with the fault of this trial, and does not retry. Change the world or the version of
     /// your application, and then call [`send`](Self::send), which only retries.
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
+    /// # async fn example(trial: &idem::testing::Trial<idem::testing::MemoryHarness>, router: impl tower::Service<http::Request<String>, Response = http::Response<String>, Error = idem::BoxError> + Clone, old: http::Request<String>) -> Result<(), idem::BoxError> {
+    /// trial.send_once(&router, &old).await;
+    /// // Here, change a price or send a newer request of the same customer.
+    /// let response = trial.send(&router, &old).await;
+    /// # Ok(()) }
+    /// ```
     pub async fn send_once<S, B, C>(&self, app: &S, request: &Request<B>)
     where
         S: Service<Request<B>, Response = Response<C>, Error: Into<BoxError>> + Clone,

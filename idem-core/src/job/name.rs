@@ -90,8 +90,18 @@ pub trait AllowsDelay {}
 impl AllowsDelay for Delayed {}
 
 impl<I, O> JobName<I, O> {
-    /// Creates a name of at most 246 bytes. It is stored with each key, so **under another name every key
-    /// runs again**. It stands for one job in the whole table, over all services that share it.
+    /// Creates the name of a job, usually for a constant.
+    ///
+    /// ```
+    /// # mod idem { pub use idem_core::*; }
+    /// use idem::JobName;
+    ///
+    /// // The job's input is the id of a payment, and it has no result.
+    /// const RECEIPT: JobName<String> = JobName::new("receipt");
+    /// ```
+    ///
+    /// The name has at most 246 bytes. It is stored with each key, so **under another name every key runs
+    /// again**. It stands for one job in the whole table, over all services that share that table.
     pub const fn new(name: &'static str) -> Self {
         Self {
             name,
@@ -104,6 +114,16 @@ impl<I, O> JobName<I, O> {
 
     /// Declares how far away the time of [`message_at`](JobName::message_at) may be. There is no default.
     /// Leave room, as for a leap year or for a customer who pays a period early.
+    ///
+    /// ```
+    /// # mod idem { pub use idem_core::*; }
+    /// use std::time::Duration;
+    /// use idem::{Delayed, JobName};
+    ///
+    /// // A yearly renewal is queued up to 366 days ahead.
+    /// const RENEWAL: JobName<u64, (), Delayed> =
+    ///     JobName::new("renewal").longest_delay(Duration::from_hours(400 * 24));
+    /// ```
     ///
     /// The job keeps keys and cancellations for its retention plus this delay, so a job that was cancelled or
     /// has run early does not run again at its time. The sum may be at most ten years. **Give every process
@@ -174,20 +194,35 @@ where
     I: Serialize + DeserializeOwned + Send + 'static,
     O: Serialize + DeserializeOwned + 'static,
 {
-    /// Returns the message that queues this job. Emit it with your rows:
-    /// `tx.emit(PAYOUT.message(key, input)?)`. After the commit, a relay that has the job runs it with this
-    /// key and input.
+    /// Returns the message that queues this job. Give it to `tx.emit`, so that it is committed with your
+    /// rows. After the commit, a relay that has the job runs it with this key and input.
+    ///
+    /// ```
+    /// # mod idem { pub use idem_core::*; }
+    /// use idem::JobName;
+    ///
+    /// const RECEIPT: JobName<String> = JobName::new("receipt");
+    ///
+    /// let payment = "ch_1".to_owned();
+    /// let message = RECEIPT.message(&payment, payment.clone())?; // then `tx.emit(message).await?`
+    /// # Ok::<_, idem::BoxError>(())
+    /// ```
+    ///
+    /// The key has to name something that happens only once, such as a payment. With the account's id as the
+    /// key, only the account's first payment would get a receipt.
     ///
     /// Several messages with one key and input run the job once, for as long as the key is kept. The topic is
     /// `idem.job.` and the job's name, with `_` for each space.
     ///
     /// The relay drops a message whose key has already run, counts it, and logs it at the level INFO.
     ///
-    /// If one job has to start another, queue the second job instead of calling its `run`. Each running job holds
-    /// one of the engine's permits. If jobs that wait for other jobs hold them all, the jobs that they start fail.
-    ///
     /// # Errors
     /// [`Invalid`] if [`Job::run`] would refuse the name, the key, the input or the policy.
+    ///
+    /// # If one job starts another
+    ///
+    /// If one job has to start another, queue the second job instead of calling its `run`. Each running job holds
+    /// one of the engine's permits. If jobs that wait for other jobs hold them all, the jobs that they start fail.
     #[doc(alias = "enqueue", alias = "queue")]
     pub fn message(self, key: impl Serialize, input: I) -> Result<Message, Invalid> {
         encode::queued(&self.scope(), &self.effective_policy(), key, input)?.encode()
@@ -197,8 +232,31 @@ where
     /// time in the past means now. The types of `chrono`, `time` and `jiff` convert into [`SystemTime`]. It
     /// compiles only for a name that declares its [longest delay](JobName::longest_delay).
     ///
+    /// ```
+    /// # mod idem { pub use idem_core::*; }
+    /// use std::time::{Duration, SystemTime};
+    /// use idem::{Delayed, JobName};
+    ///
+    /// const PAYOUT: JobName<i64, (), Delayed> = JobName::new("payout").longest_delay(Duration::from_hours(24));
+    ///
+    /// let in_an_hour = SystemTime::now() + Duration::from_hours(1);
+    /// let message = PAYOUT.message_at("ORD-5501", 5000, in_an_hour)?; // then `tx.emit(message).await?`
+    /// # Ok::<_, idem::BoxError>(())
+    /// ```
+    ///
+    /// **If a customer chooses the time, build the message before the charge,** and emit it afterwards. An
+    /// error after the charge leaves the charge unbooked until a deploy allows the delay.
+    ///
+    /// # Errors
+    /// * The errors of [`message`](Self::message).
+    /// * [`Invalid`] if `time` is further away than the longest delay.
+    ///
+    /// # If you move a job
+    ///
     /// To move a job, raise a version in your row and queue the job under it, in one transaction. The job's
     /// first step has to take that row, as "Moving a job" in `examples/subscriptions/README.md` shows.
+    ///
+    /// # While delayed jobs wait
     ///
     /// * Until its time, no gauge, alert or check counts a delayed job as waiting.
     /// * A job that was moved stays in `idem jobs` until its old time, beside its replacement.
@@ -207,12 +265,6 @@ where
     ///   backlog again.
     /// * Erasing an account leaves the delayed jobs that the account's requests have queued, and reports them
     ///   as unpublished messages.
-    ///
-    /// **If a customer chooses the time, build the message before the charge,** and emit it afterwards. An
-    /// error after the charge leaves the charge unbooked until a deploy allows the delay.
-    ///
-    /// # Errors
-    /// As for [`message`](Self::message). Also if `time` is further away than the longest delay.
     #[doc(alias = "delay", alias = "schedule", alias = "run_at")]
     pub fn message_at(
         self,

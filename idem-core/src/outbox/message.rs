@@ -25,6 +25,9 @@ const MAX_NAME_BYTES: usize = 255;
 
 /// A message to other systems: a topic, headers, and a payload that is published byte for byte.
 ///
+/// Give it to `tx.emit`, so that it is committed together with your rows. The relay publishes it after the
+/// commit. For a message that queues a job, use [`JobName::message`](crate::JobName::message).
+///
 /// ```
 /// # mod idem { pub use idem_core::*; }
 /// use idem::outbox::Message;
@@ -80,6 +83,15 @@ impl Message {
 
     /// Creates a message with `value` as its JSON payload. The value is serialised here, once.
     ///
+    /// ```
+    /// # mod idem { pub use idem_core::*; }
+    /// use idem::outbox::Message;
+    ///
+    /// let message = Message::json("payment.paid", &serde_json::json!({ "id": "ch_1" }))?;
+    /// assert_eq!(message.topic(), "payment.paid");
+    /// # Ok::<_, idem::BoxError>(())
+    /// ```
+    ///
     /// # Errors
     /// As for [`new`](Self::new). Also if the value cannot be serialised.
     pub fn json<T: Serialize + ?Sized>(topic: impl Into<String>, value: &T) -> Result<Self, Invalid> {
@@ -100,6 +112,16 @@ impl Message {
 
     /// Publishes this message after all earlier messages with the same order key, for example the id of a
     /// customer or an order.
+    ///
+    /// ```
+    /// # mod idem { pub use idem_core::*; }
+    /// use idem::outbox::Message;
+    ///
+    /// // If these are emitted in this order, they are published in this order.
+    /// let pending = Message::json("payment.pending", "ch_1")?.ordered_by("ch_1")?;
+    /// let paid = Message::json("payment.paid", "ch_1")?.ordered_by("ch_1")?;
+    /// # Ok::<_, idem::BoxError>(())
+    /// ```
     ///
     /// *Earlier* means that the message was added earlier. Messages of two transactions that run at the same
     /// time have no order, unless both transactions lock the same row first.

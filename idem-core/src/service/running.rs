@@ -71,6 +71,17 @@ impl Running {
 
     /// Returns a job of the service, so that a consumer, a loop over rows or a test can [run](Job::run) it.
     ///
+    /// ```
+    /// # mod idem { pub use idem_core::*; }
+    /// use idem::{JobError, JobName, service::Running};
+    ///
+    /// const RECEIPT: JobName<String> = JobName::new("receipt");
+    ///
+    /// async fn send_receipt_now(running: &Running, payment: String) -> Result<(), JobError> {
+    ///     running.job(RECEIPT).run(&payment, payment.clone()).await
+    /// }
+    /// ```
+    ///
     /// # Panics
     /// If the service has no job with this name and these types.
     #[track_caller]

@@ -9,8 +9,9 @@
 //! all other arguments, and pass them to [`run`].
 //!
 //! ```
+//! # mod idem { pub use idem_core::*; }
 //! use std::{collections::HashMap, sync::{Arc, Mutex}, time::SystemTime};
-//! use idem_core::{KeyId, error::StoreError, store::*};
+//! use idem::{KeyId, error::StoreError, store::*};
 //!
 //! #[derive(Clone)]
 //! struct MyStore(Arc<Mutex<HashMap<KeyId, Record>>>); // the map stands for your database

@@ -10,6 +10,19 @@ use crate::{error::Invalid, values::digest};
 
 /// The account that a key belongs to, which the server derives from the authenticated caller.
 ///
+/// Two accounts may use the same key, because each has its own scope. `Idempotency::for_account` makes the
+/// scope for you. You need this type for a scope of your own, or to look a key up:
+///
+/// ```
+/// # mod idem { pub use idem_core::*; }
+/// use idem::Scope;
+///
+/// assert_eq!(Scope::new("acct_42")?.as_str(), "acct_42");
+/// // Customer 42 and merchant 42 must not share their keys.
+/// assert_ne!(Scope::new(("customer", 42))?, Scope::new(("merchant", 42))?);
+/// # Ok::<_, idem::BoxError>(())
+/// ```
+///
 /// A scope is text of 1 to [`Scope::MAX`] bytes without NUL, and half of the primary key. There is no
 /// default, because with a shared scope one caller could read the stored response of another.
 ///

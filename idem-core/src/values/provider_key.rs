@@ -4,12 +4,28 @@ use std::fmt;
 
 use crate::{Fingerprint, KeyId, values::digest};
 
-/// The idempotency key for the provider of an effect. Every repeat of the effect uses the same key.
+/// The idempotency key that an effect's closure sends to its provider. It is the same in every run, so the
+/// provider recognises a repeated call.
 ///
-/// The key is derived from the scope, the key, the fingerprint of the record and the name of the effect. A
-/// takeover changes none of them. So the provider recognises a repeat even if the record was lost, as long as
-/// the version of the fingerprint is the same. Only an operator's decision can
-/// [give a new key](crate::admin::Doubt::needs_new_key).
+/// ```
+/// # mod idem { pub use idem_core::*; }
+/// use idem::engine::ProviderKey;
+///
+/// /// Call this in the closure of `op.effect`, which gets the provider key as its argument.
+/// fn headers_of_charge(key: &ProviderKey) -> [(&'static str, String); 2] {
+///     [("idempotency-key", key.hex()), ("content-type", "application/json".to_owned())]
+/// }
+/// ```
+///
+/// idem adds nothing to your HTTP call. If your closure does not send the provider key, a repeat charges the
+/// card again.
+///
+/// # How it is derived
+///
+/// The provider key is derived from the scope, the client's key, the fingerprint of the record and the name
+/// of the effect. A takeover changes none of them. So the provider recognises a repeat even if the record was
+/// lost, as long as the version of the fingerprint is the same. Only an operator's decision can [give a new
+/// key](crate::admin::Doubt::needs_new_key).
 #[derive(Clone)]
 pub struct ProviderKey {
     bytes: [u8; 16],
@@ -66,7 +82,14 @@ impl ProviderKey {
         self.is_repeat
     }
 
-    /// Returns the key as 32 characters `0-9a-f`.
+    /// Returns the provider key as 32 characters `0-9a-f`, to send with the call.
+    ///
+    /// ```
+    /// # mod idem { pub use idem_core::*; }
+    /// # fn example(key: idem::engine::ProviderKey) {
+    /// let header = ("idempotency-key", key.hex());
+    /// # }
+    /// ```
     pub fn hex(&self) -> String {
         format!("{:032x}", u128::from_be_bytes(self.bytes))
     }

@@ -15,6 +15,19 @@ use crate::{
 
 /// A response that every retry gets byte for byte.
 ///
+/// With actix-web or without a framework, give one to `complete`. An axum handler can pass its usual response
+/// instead.
+///
+/// ```
+/// # mod idem { pub use idem_core::*; }
+/// use idem::StoredResponse;
+///
+/// let response = StoredResponse::json(201, &serde_json::json!({ "id": "ch_1" }))?;
+/// let response = response.header("location", "/charges/ch_1");
+/// assert_eq!(response.status(), 201);
+/// # Ok::<_, idem::Error>(())
+/// ```
+///
 /// A response has a status from 200 to 599, the header lines in their order, and the bytes of the body. The
 /// store returns exactly these bytes. A 200 without a body, a 200 with the body `null` and a 204 are three
 /// different responses.

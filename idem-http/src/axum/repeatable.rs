@@ -23,6 +23,15 @@ impl Idempotency {
     /// Wraps an unchanged axum handler that is **safe to run again**. `docs/guides/first-step.md` shows how
     /// to test that.
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
+    /// use axum::{Router, routing::post};
+    ///
+    /// fn routes(idem: &idem::Idempotency) -> Router {
+    ///     Router::new().route("/payments", post(idem.repeatable(async || "paid")))
+    /// }
+    /// ```
+    ///
     /// A 2xx is stored if it is the whole outcome, and every retry then gets it. After any other response, the
     /// retry runs the handler again:
     ///
@@ -43,15 +52,6 @@ impl Idempotency {
     ///
     /// A request without a key gets 400 if a key is [`required`](Self::required). If keys are
     /// [`optional`](Self::optional), it runs without protection.
-    ///
-    /// ```
-    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
-    /// use axum::{Router, routing::post};
-    ///
-    /// fn routes(idem: &idem::Idempotency) -> Router {
-    ///     Router::new().route("/payments", post(idem.repeatable(async || "paid")))
-    /// }
-    /// ```
     ///
     /// # Responses that are not kept
     ///
@@ -75,26 +75,34 @@ impl Idempotency {
     ///
     /// # Extractors and layers
     ///
-    /// The handler's extractors also run before a replay, and a refusal replaces it. A layer inside the wrapper, as
-    /// in `idem.repeatable(pay.layer(timeout))`, does not run then. So check permissions and decompress requests
-    /// outside. An extractor of such a handler may lack the extension that the layer adds, so its 500 or its panic
-    /// does not count as a refusal.
+    /// The handler's extractors also run before a replay. If one of them rejects the request, as with 403 for
+    /// a user who has lost a permission, the client gets that response instead of the replay. A layer inside
+    /// the wrapper, as in `idem.repeatable(pay.layer(timeout))`, does not run then. So check permissions and
+    /// decompress requests outside. An extractor of such a handler may lack the extension that the layer
+    /// adds, so its 500 or its panic does not prevent the replay.
     ///
-    /// # A change of the wrapper while keys are open
+    /// # If you change a route's wrapper
     ///
-    /// A stored response is replayed under each wrapper.
+    /// Suppose a request fails with 500, you deploy the route with another wrapper, and the client retries. A
+    /// stored response is replayed under each wrapper. Without a stored response, this happens:
     ///
-    /// * [`at_most_once`](Self::at_most_once) runs a request that has no stored response. A refusing extractor or
-    ///   [`Problem::not_done`](crate::Problem::not_done) then frees the key, even if an earlier run of this wrapper
-    ///   has done something. An operation that it has left in doubt stays in doubt.
-    /// * A [resumable](Self::resumable) handler puts such a request in doubt. If it has recorded anything under the
-    ///   key, as before a rollback, the request gets 500 here and nothing runs.
+    /// | first wrapper | wrapper of the retry | the retry |
+    /// |---|---|---|
+    /// | `repeatable` | [`at_most_once`](Self::at_most_once) | runs the handler again |
+    /// | `repeatable` | [`resumable`](Self::resumable) | puts the operation in doubt |
+    /// | `at_most_once` | `repeatable` | finds the operation still in doubt |
+    /// | `resumable`, which has recorded something | `repeatable`, as after a rollback | gets 500, and nothing runs |
     ///
-    /// # A crash just after the claim
+    /// In the first row, an extractor may reject the retry, or the handler may return
+    /// [`Problem::not_done`](crate::Problem::not_done). That frees the key, even if the first run has charged
+    /// the card.
     ///
-    /// Postgres and SQLite mark a new record as repeatable with its claim. Other stores, and a claim that replaces
-    /// an expired record, need a second write. If that write and the process are both lost, the record counts as
-    /// abandoned until a retry comes or its retention is over.
+    /// # If a request is listed as abandoned
+    ///
+    /// That can happen if the process dies just after its claim. Postgres and SQLite usually mark a record as
+    /// repeatable with the claim itself. Other stores, and a claim that replaces an expired record, need a
+    /// second write for that. If the process dies and that write is lost, the record counts as abandoned
+    /// until a retry comes or its retention is over.
     pub fn repeatable<H, T, S>(&self, handler: H) -> impl Handler<(), S> + use<H, T, S>
     where
         H: Handler<T, S>,

@@ -25,6 +25,16 @@ impl Idempotency {
     /// Returns an axum handler that says what has become of the key in the request's header. It writes
     /// nothing.
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
+    /// use axum::{Router, routing::get};
+    /// use idem::Idempotency;
+    ///
+    /// fn routes(idem: &Idempotency) -> Router {
+    ///     Router::new().route("/keys", get(idem.status()).delete(idem.cancel()))
+    /// }
+    /// ```
+    ///
     /// The response is a 200 with a JSON object. Its `state` is the [name](KeyStatus::name) of the status,
     /// and for `done` its `response` has the stored response. [`KeyStatus::NeedsRetry`] adds
     /// `"needs_retry": true`. Put the route behind your authentication. The scope closure has to give it the
@@ -38,19 +48,22 @@ impl Idempotency {
     ///
     /// If your service does not [store its requests](Self::store_requests), a client that keeps getting
     /// `running` has to retry, even without `needs_retry`.
-    ///
-    /// ```
-    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
-    /// # fn routes(idem: idem::Idempotency) -> axum::Router {
-    /// axum::Router::new().route("/keys", axum::routing::get(idem.status()).delete(idem.cancel()))
-    /// # }
-    /// ```
     pub fn status(&self) -> impl Fn(Parts) -> ResponseFuture + Clone + Send + Sync + use<> {
         self.handler_of(KeyAction::Status)
     }
 
     /// Returns an axum handler that [cancels](idem_core::Engine::cancel) the key in the request's header, for
     /// the retention of this policy.
+    ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
+    /// use axum::{Router, routing::get};
+    /// use idem::Idempotency;
+    ///
+    /// fn routes(idem: &Idempotency) -> Router {
+    ///     Router::new().route("/keys", get(idem.status()).delete(idem.cancel()))
+    /// }
+    /// ```
     ///
     /// It responds like [`status`](Self::status): with 200 if the key is cancelled, and else with 409.
     ///

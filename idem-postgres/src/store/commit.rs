@@ -14,21 +14,36 @@ impl PostgresStore {
     /// Commits a transaction of yours, such as a consumer's, within
     /// [`Settings::call_timeout`](crate::Settings::call_timeout).
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_postgres::PostgresStore}; }
+    /// # async fn example(store: idem::PostgresStore, event_id: &str) -> Result<(), idem::BoxError> {
+    /// let mut tx = store.pool().begin().await?;
+    /// if store.inbox().once(&mut tx, "ledger", event_id).await? {
+    ///     sqlx::query("UPDATE account SET balance = balance + 1").execute(&mut *tx).await?;
+    /// }
+    /// store.commit(tx).await?; // acknowledge the event only after this
+    /// # Ok(()) }
+    /// ```
+    ///
     /// sqlx's own `commit` also succeeds if an earlier error has rolled the transaction back, or if the wait
     /// for a synchronous standby was cancelled. This one does not, and it overrides
     /// `synchronous_commit = off`. It costs one more round trip, and two with such a standby. If this task
     /// has added a job, it wakes the store's relays.
     ///
-    /// Do not go on if the `begin` of a savepoint fails, or after a timeout around a savepoint. sqlx may have
-    /// ended the transaction, so later statements would commit alone, which this call cannot undo.
-    ///
     /// # Errors
-    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error
-    /// the transaction is rolled back, but statements that you sent after its end stay committed. `Invalid`
-    /// if a savepoint is still open.
+    /// * `Unknown`: the transaction may be committed. Do not acknowledge its event.
+    /// * `Invalid`: a savepoint is still open.
+    ///
+    /// After any error but `Unknown`, the transaction is rolled back. Statements that you sent after its end
+    /// stay committed.
     ///
     /// # Cancel safety
     /// A dropped call may have committed.
+    ///
+    /// # If you use savepoints, or recover from errors
+    ///
+    /// Do not go on if the `begin` of a savepoint fails, or after a timeout around a savepoint. sqlx may have
+    /// ended the transaction, so later statements would commit alone, which this call cannot undo.
     pub async fn commit(&self, tx: Transaction<'static, Postgres>) -> Result<(), StoreError> {
         let failed = |failure: Failure| failure.into_error("commit");
         let refused = |kind, reason: &'static str| Err(StoreError::new(kind, "commit").because(reason));

@@ -84,6 +84,14 @@ impl<H: Harness> Trial<H> {
     /// Runs the jobs of the [service](Self::start) that are queued now, without waiting for their time, and
     /// returns their names. The result leaves out a job whose key was cancelled or done already.
     ///
+    /// ```
+    /// # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
+    /// # async fn example(trial: &idem::testing::Trial<idem::testing::MemoryHarness>) -> Result<(), idem::BoxError> {
+    /// // After `trial.send` of a payment:
+    /// assert_eq!(trial.run_queued().await, ["receipt"]);
+    /// # Ok(()) }
+    /// ```
+    ///
     /// The jobs run one at a time and without faults, in the order of their times. What
     /// they queue waits for the next call, so each call runs one period of a schedule. No clock moves: if a
     /// job takes its successor's time from a row of yours, move that time into the past first.

@@ -19,6 +19,21 @@ use crate::{
 pub const TOMBSTONE: &[u8; 33] = b"idem tombstone, without a request";
 
 /// What has become of a key. [`Engine::status`](crate::Engine::status) returns it.
+///
+/// Only `Cancelled` proves that nothing was done and that nothing will be. So cancel a key before you let the
+/// customer pay with a new one:
+///
+/// ```
+/// # mod idem { pub use idem_core::*; }
+/// use idem::{Engine, Error, KeyId, KeyStatus, Policy};
+///
+/// async fn may_use_new_key(engine: &Engine, old: &KeyId) -> Result<bool, Error> {
+///     let status = engine.cancel(old, &Policy::default()).await?;
+///     Ok(status == KeyStatus::Cancelled)
+/// }
+/// ```
+///
+/// That holds only within the retention of the key's first attempt, since a key whose record is deleted looks unused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[must_use = "only `Cancelled` makes a new key safe"]
