@@ -1,4 +1,5 @@
-//! The handler of the guide on jobs. The guide's schedule has its tests in `examples/subscriptions`.
+//! A handler that queues a job, as in the guide on jobs, on both stores. The guide's schedule
+//! has its tests in `examples/subscriptions`.
 
 use axum::{Json, Router, extract::State, http::StatusCode};
 use idem::{
