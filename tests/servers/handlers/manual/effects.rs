@@ -4,19 +4,24 @@ use std::{cell::Cell, time::Duration};
 
 use axum::{Extension, Json, Router, http::StatusCode, routing::post};
 use idem::{
-    Effect, Idempotency, Operation, Problem, Reply, StoredResponse,
+    Effect, Idempotency, Operation, Problem, Reply,
     engine::EffectName,
-    testing::{Harness as _, ProviderError, crash_test},
+    testing::{Harness, ProviderError, crash_test},
     worker::Worker,
 };
 
 use super::{call, install};
-use crate::rig::{app, idem, memory, request};
+use crate::rig::{app, idem, memory, postgres, request};
 
 mod handlers {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
 
-    use idem::{Fault, engine::ProviderKey, error::ErrorKind, testing::Quirk};
+    use idem::{
+        Fault,
+        engine::ProviderKey,
+        error::ErrorKind,
+        testing::{Quirk, SqliteHarness},
+    };
 
     use super::*;
 
@@ -47,13 +52,45 @@ mod handlers {
         static IS_LATE: Cell<bool> = const { Cell::new(false) };
     }
 
-    async fn cancel_payment(key: &str) -> Result<Option<String>, ProviderError> {
+    async fn charge_card(cents: i64, key: ProviderKey) -> Result<Option<String>, Fault> {
+        match call(cents, &key.hex()).await {
+            Ok(charge) => Ok(Some(charge)),
+            Err(ProviderError::Declined) => Ok(None),
+            Err(error @ ProviderError::Refused) => Err(Fault::not_done(error)),
+            Err(error) => Err(Fault::unknown(error)),
+        }
+    }
+
+    async fn cancel_charge(key: ProviderKey) -> Result<Option<String>, Fault> {
         let bank = super::super::BANK.with_borrow(Clone::clone).unwrap();
-        let charge = bank.find(key);
+        let charge = bank.find(&key);
         if IS_LATE.get() && charge.is_some() {
             return Ok(charge);
         }
-        bank.void(key).await.map(|()| None)
+        bank.void(key).await?;
+        Ok(None)
+    }
+
+    async fn the_till_says_what_the_bank_has(harness: impl Harness, declines: bool) {
+        let mut statuses = BTreeSet::new();
+        crash_test(harness, async |trial| {
+            let bank = trial.provider("bank");
+            let bank = install(if declines { bank.declining() } else { bank });
+            let response = trial.send(&app(trial, &(), |op, ()| pay_at_the_till(op)), &request("{}")).await;
+            assert_eq!(response.status(), if bank.ledger().is_empty() { 402 } else { 201 });
+            statuses.insert(response.status().as_u16());
+            Ok(())
+        })
+        .await;
+        assert_eq!(Vec::from_iter(statuses), if declines { vec![402] } else { vec![201, 402] });
+    }
+
+    #[tokio::test]
+    async fn a_charge_at_the_till_is_paid_declined_or_voided_on_both_stores() {
+        for declines in [false, true] {
+            the_till_says_what_the_bank_has(SqliteHarness::start().await, declines).await;
+            the_till_says_what_the_bank_has(postgres().await, declines).await;
+        }
     }
 
     #[tokio::test]
@@ -99,11 +136,12 @@ mod abandoned {
 
     handlers_of!("worker");
 
-    async fn pays_its_account(trial: &Trial<MemoryHarness>, app: &Router) -> Checked {
+    async fn names_its_folder(trial: &Trial<MemoryHarness>, app: &Router) -> Checked {
         let mut request = request("5");
-        *request.uri_mut() = "/v1/payouts".parse()?;
+        *request.uri_mut() = "/v1/exports".parse()?;
         request.extensions_mut().insert(Account("42".to_owned()));
-        assert_eq!(trial.send(app, &request).await.body(), r#"["42","5"]"#);
+        request.extensions_mut().insert(Folder("exports/42".to_owned()));
+        assert_eq!(trial.send(app, &request).await.body(), r#"["exports/42","5"]"#);
         Ok(())
     }
 
@@ -114,7 +152,7 @@ mod abandoned {
             let mut service = Service::without_outbox(&engine, &trial.harness().store(), ());
             let app = routes(&mut service, engine);
             trial.start(service);
-            pays_its_account(trial, &app).await
+            names_its_folder(trial, &app).await
         })
         .await;
     }
@@ -123,12 +161,12 @@ mod abandoned {
     async fn a_worker_that_is_wired_by_hand_gives_the_same_answer() {
         crash_test(memory().await, async |trial| {
             let idem = idem(trial).store_requests().restore(|scope, extensions| {
-                extensions.insert(Account(scope.as_str().to_owned()));
+                extensions.insert(Folder(format!("exports/{}", scope.as_str())));
             });
-            let pay_out = idem.resumable(pay_out);
-            trial.worker(Worker::new(&trial.harness().store()).route("POST /v1/payouts", &pay_out, ()));
-            let app = Router::new().nest("/v1", Router::new().route("/payouts", post(pay_out)));
-            pays_its_account(trial, &app).await
+            let export = idem.resumable(export);
+            trial.worker(Worker::new(&trial.harness().store()).route("POST /v1/exports", &export, ()));
+            let app = Router::new().nest("/v1", Router::new().route("/exports", post(export)));
+            names_its_folder(trial, &app).await
         })
         .await;
     }

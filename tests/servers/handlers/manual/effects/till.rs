@@ -1,16 +1,17 @@
-// A point of sale, which voids a charge whose outcome is unknown. `cancel_payment` cancels the payment that was
-// sent with this key. If it is too late for that, it returns the payment's id.
+// "Voiding a call" in docs/guides/handlers.md. `cancel_charge` cancels the charge that was sent with this provider
+// key. If it is too late for that, it returns the charge's id.
 
 async fn pay_at_the_till(mut op: Operation) -> Result<Reply, Problem> {
     let keyed = Effect::keyed(Duration::from_hours(6));
-    let answer = match op.effect("charge", keyed, async |key| Ok(call("charge", &key.hex()).await?)).await {
+    let charge = match op.effect("charge", keyed, async |key| charge_card(4000, key).await).await {
         Err(error) if error.kind() == ErrorKind::EffectUnknown => {
-            match op.void("charge", async |key| Ok(cancel_payment(&key.hex()).await?)).await? {
-                Some(charge) => StoredResponse::json(201, &charge)?,
-                None => StoredResponse::json(402, "The payment was cancelled. Please try again.")?,
-            }
+            op.void("charge", async |key| cancel_charge(key).await).await?
         }
-        charge => StoredResponse::json(201, &charge?)?,
+        other => other?,
     };
-    Ok(op.complete(answer).await?.into())
+    let response = match charge {
+        Some(charge) => (StatusCode::CREATED, Json(charge)),
+        None => (StatusCode::PAYMENT_REQUIRED, Json("Nothing was charged. Please pay again.".to_owned())),
+    };
+    Ok(op.complete(response).await?)
 }
