@@ -67,7 +67,6 @@ fn copied(block: &str) -> Vec<String> {
             ".restore(",
             ".message_at(",
             ".is_repeat(",
-            ".elapse(",
             "::without_outbox(",
             "Arc<dyn Backend>",
         ];

@@ -14,6 +14,7 @@ mod app_error;
 mod backends;
 mod balance;
 mod batch_of_rows;
+mod delayed;
 mod effects;
 mod first_job;
 mod held_events;

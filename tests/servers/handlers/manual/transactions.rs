@@ -26,16 +26,38 @@ const MESSAGES: &str = "SELECT count(*) FROM idempotency_key_outbox";
 const FAULTS_WITH_WORKER: usize = 36;
 
 mod readme {
-    use idem::outbox::Relay;
+    use std::cell::Cell;
+
+    use uuid::Uuid;
 
     use super::*;
 
     handlers_of!("readme");
     handlers_of!("testing");
 
+    include!("transactions/random_key.rs");
+
+    thread_local! {
+        static IS_WRONG: Cell<bool> = const { Cell::new(false) };
+    }
+
     fn shop(engine: Engine, store: SqliteStore, bank: Provider) -> (Router, Service<SqliteStore>) {
         install(bank);
-        wire(engine, store)
+        if !IS_WRONG.get() {
+            return wire(engine, store);
+        }
+        let mut service = Service::new(&engine, &store, store.clone());
+        let idem = Idempotency::for_account::<Account>(engine);
+        let router = service.route("POST /charges", idem.resumable(wrong_charge));
+        (router.layer(Extension(Account(42))).with_state(store), service)
+    }
+
+    #[tokio::test]
+    async fn the_guide_shows_the_output_of_the_failing_test() {
+        IS_WRONG.set(true);
+        let story = rig::rejected(SqliteHarness::start().await, "killed after the call", buy_a_book).await;
+        let page = include_str!("../../../../docs/guides/testing.md");
+        assert!(page.contains(&format!("```text\n{story}```")), "the page lacks this output:\n{story}");
     }
 
     #[tokio::test]
@@ -60,25 +82,6 @@ mod readme {
             Ok(())
         });
         assert_eq!(faults.await, 22);
-    }
-
-    #[tokio::test]
-    async fn a_delayed_job_is_tested_without_waiting_on_both_stores() {
-        macro_rules! on {
-            ($harness:expr, $store:ident) => {
-                let harness = $harness;
-                let store = harness.$store();
-                let name = idem::JobName::<()>::new("capture").longest_delay(Duration::from_hours(8 * 24));
-                let job = name.job(&Engine::new(store.clone()), (), async |_, (), ()| Ok(()));
-                let in_a_week = std::time::SystemTime::now() + Duration::from_hours(7 * 24);
-                let mut tx = store.pool().begin().await.unwrap();
-                store.outbox().add(&mut tx, name.message_at(1, (), in_a_week).unwrap()).await.unwrap();
-                tx.commit().await.unwrap();
-                runs_after_a_week(&harness, &Relay::without_publisher(store).job(&job)).await.unwrap();
-            };
-        }
-        on!(SqliteHarness::start().await, sqlite);
-        on!(postgres().await, postgres);
     }
 
     #[tokio::test]
