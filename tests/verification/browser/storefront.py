@@ -29,7 +29,7 @@ def upload_list(it: Browser, results: dict[tuple[str, str], str]) -> None:
 
 def fill_in_the_list(it: Browser) -> None:
     upload_list(it, {})
-    it.see("decides 0 of 5", "the result of charge is missing", "only for a decline", picture="list-empty")
+    it.see("decides 0 of 5", "rows 2 to 6: the result is missing", "only for a decline", picture="list-empty")
     results = {("charge", f"ORD-{order}"): f"ch_ORD-{order}" for order in (3001, 3002, 3003)}
     upload_list(it, results | {("charge", "ORD-3004"): "null", ("refund", "ORD-3001"): "re_ORD-3001"})
     it.see("decides 5 of 5", "1 result is null", picture="list-filled")
