@@ -23,30 +23,46 @@ use crate::manual::recipes::providers::{ask, install};
 type Withdrawal = (i64, String, i64);
 const PAY_OUT: JobName<Withdrawal, bool> = JobName::new("withdrawal");
 
+#[derive(serde::Serialize, serde::Deserialize)]
+enum Reservation {
+    /// This id is booked already: by your old code, or under a key that has expired.
+    AlreadyPaid,
+    /// The balance is too low, or the amount is not positive.
+    NotPayable,
+    /// The amount is taken off the balance.
+    Reserved,
+}
+
 async fn pay_out(mut op: Operation, db: SqliteStore, input: Withdrawal) -> Result<bool, BoxError> {
     let (account, id, cents) = input;
-    let early_result = db.step(&mut op, "reserve", async |tx| {
+    let reservation = db.step(&mut op, "reserve", async |tx| {
         let booked = query("SELECT 1 FROM withdrawals WHERE account = $1 AND id = $2");
         if booked.bind(account).bind(&id).fetch_optional(&mut **tx).await?.is_some() {
-            return Ok(Some(true)); // by your old code, or under a key that has expired
+            return Ok(Reservation::AlreadyPaid);
         }
         // Without `$2 > 0`, a negative amount would raise the balance.
         let reserve =
             query("UPDATE accounts SET balance = balance - $2 WHERE id = $1 AND $2 > 0 AND balance >= $2");
         let rows = reserve.bind(account).bind(cents).execute(&mut **tx).await?.rows_affected();
-        Ok((rows == 0).then_some(false))
+        Ok(if rows == 0 { Reservation::NotPayable } else { Reservation::Reserved })
     });
-    if let Some(is_paid) = early_result.await? {
-        return Ok(is_paid);
+    match reservation.await? {
+        Reservation::AlreadyPaid => return Ok(true),
+        Reservation::NotPayable => return Ok(false),
+        Reservation::Reserved => {}
     }
     // Your `pay` returns `Result<bool, Fault>`, with `false` only for a definite decline.
     let keyed = Effect::keyed(Duration::from_hours(6));
     let is_paid = op.effect("pay", keyed, async |key| pay(account, cents, key).await).await?;
 
-    let book = query("INSERT INTO withdrawals VALUES ($1, $2, $3)").bind(account).bind(&id).bind(cents);
-    let release = query("UPDATE accounts SET balance = balance + $2 WHERE id = $1").bind(account).bind(cents);
     let mut tx = db.begin(op).await?;
-    if is_paid { book } else { release }.execute(&mut *tx).await?;
+    if is_paid {
+        let book = query("INSERT INTO withdrawals VALUES ($1, $2, $3)");
+        book.bind(account).bind(&id).bind(cents).execute(&mut *tx).await?;
+    } else {
+        let release = query("UPDATE accounts SET balance = balance + $2 WHERE id = $1");
+        release.bind(account).bind(cents).execute(&mut *tx).await?;
+    }
     Ok(tx.finish(is_paid).await?)
 }
 
