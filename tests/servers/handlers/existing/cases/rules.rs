@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use axum::Router;
 use futures_util::future::join_all;
 use idem::{
-    Engine, Idempotency, KeyStore as _, Operation, Problem, Scope,
+    Engine, Idempotency, KeyStore as _, Operation, Policy, Problem, Scope,
     admin::Admin,
     engine::data_layer::{MUST_FINISH, write_once},
     error::StoreError,
@@ -223,8 +223,13 @@ async fn a_keyed_write_is_refused_if_its_window_is_longer_than_the_retention() {
         write_once(&mut op, "restock", MUST_FINISH, &*app.repository, write).await?.unwrap();
         Ok::<_, Problem>(())
     };
-    let for_a_day = Idempotency::new(Engine::new(rig.app.store.clone()), |_| Scope::new(7).ok());
-    let router = Router::new().route("/stock", axum::routing::post(for_a_day.resumable(handler)));
-    assert!(send(router, restock()).await.1.contains("misconfigured"));
+    let shop = |days: u32| {
+        let idem = Idempotency::new(Engine::new(rig.app.store.clone()), move |_| Scope::new(days).ok());
+        let idem = idem.never_finished().policy(Policy::default().retention(DAY * days));
+        Router::new().route("/stock", axum::routing::post(idem.resumable(handler.clone())))
+    };
+    assert!(send(shop(1), restock()).await.1.contains("misconfigured"));
     assert_eq!(rig.books().await, (vec![], 0, 1));
+    assert_eq!(send(shop(7), restock()).await.0, 200);
+    assert_eq!(rig.books().await, (vec![], 0, 11));
 }
