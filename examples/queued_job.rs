@@ -80,7 +80,7 @@ const PAYOUT: JobName<Payout> = JobName::new("payout");
 async fn pay_out(mut op: Operation, app: App, payout: Payout) -> Result<(), BoxError> {
     let call = async |key: ProviderKey| match app.bank.pay(payout.cents, key.hex()).await {
         Ok(()) => Ok(true),
-        // The refusal of a repeat proves nothing, since the earlier call may have paid.
+        // If the bank rejects a repeat, the earlier call may still have paid.
         Err(BankError::Rejected) if !key.is_repeat() => Ok(false),
         Err(_) => Err(Fault::unknown("the bank may have paid")),
     };

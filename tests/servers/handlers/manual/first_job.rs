@@ -1,4 +1,4 @@
-//! The program that docs/guides/backends.md begins with. `.ci/docs` checks that the page quotes this file.
+//! "A first program" in docs/guides/backends.md. `.ci/docs` checks that the page quotes this file.
 
 use std::time::Duration;
 
