@@ -48,8 +48,13 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// | any other 4xx | gets the same response, since idem stores it as final |
 /// | a 4xx with [`leave_key_free`](Self::leave_key_free), before the first step or effect | starts afresh |
 ///
-/// **Never return a 4xx after the card has been charged.** That response is final, so the payment is never
-/// booked. If the handler did nothing and the client is to try again later, return [`Problem::not_done`].
+/// Under `Idempotency::repeatable`, no 4xx is stored, so every retry after one runs the handler again.
+///
+/// **After the card has been charged, return a final 4xx only once you have refunded the charge,** or booked
+/// that you owe the refund. Otherwise the customer has paid, and no later run books the payment. "Refunds" in
+/// `docs/guides/handlers.md` has such a handler.
+///
+/// If the handler did nothing and the client is to try again later, return [`Problem::not_done`].
 ///
 /// `?` turns every type that implements `Error` into a problem. The errors of idem keep their meaning, such
 /// as "retry with the same key". Any other error is logged, and the client gets a 500 without details:
