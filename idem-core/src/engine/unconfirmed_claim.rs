@@ -16,7 +16,7 @@ use crate::{
         write_retry::claim_until_known,
     },
     store::{ClaimOutcome, ClaimRequest},
-    verdict::{Facts, end_without_work},
+    verdict::{End, end_of_late_claim},
 };
 
 /// Returns the error for a caller whose work has not started. If the claim has stored the request, a worker
@@ -51,11 +51,11 @@ pub(super) fn withdraw(
             }
         };
         let (claimed, found) = Claimed::read(claim, sent, permit, Some(requested));
-        let is_claim_late = found.is_ok();
         // No work runs, so the rules for the runs of a worker or a relay do not apply.
         let run = Run::new(store, request, Options { started_by: StartedBy::Client, ..options }, claimed);
         let mut progress = run.lock().await;
-        let end = end_without_work(&Facts { is_claim_late, ..run.facts(&progress) });
+        let end = found
+            .map_or(End::ReleaseLease, |_| end_of_late_claim(&run.claim_facts(), progress.journal.reached()));
         let _ = run.end(&mut progress, end, None).await;
     };
     drop(tokio::spawn(withdrawing.in_current_span()));

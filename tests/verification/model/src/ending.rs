@@ -7,8 +7,9 @@ use crate::{
     rule::Rule,
     sometimes::Sometimes,
     verdict::{
-        Caller, CallerReply, Denial, End, Facts, PriorRecord, Reached, WorkResult, decide, end_without_work,
-        may_call, may_start, worker_limit,
+        Caller, CallerReply, ClaimFacts, Denial, End, EndFacts, Facts, FoundJournal, JournalFacts,
+        PriorRecord, Reached, ReturnFacts, Stage, StartFacts, WorkFacts, WorkResult, decide,
+        end_without_work, may_call, may_start, worker_limit,
     },
     world::{At, Attempt},
 };
@@ -44,33 +45,49 @@ impl Model {
             journal if journal.holds_result() => Reached::Values,
             _ => Reached::Nothing,
         };
+        let caller = match self.bounds.handler {
+            handler if self.is_worker(number) => Caller::Worker {
+                is_old: handler == Handler::OldRequest && !self.breaks(Rule::OldNotCalled),
+                is_other_operation: attempt.fence.token == 1,
+            },
+            Handler::Stored if !self.breaks(Rule::NotDoneStaysTrue) => Caller::ClientWithStoredRequest,
+            _ => Caller::Client,
+        };
+        let mut marks = self.effects.iter().zip(attempt.journal.0);
         Facts {
-            reached,
-            caller: match self.bounds.handler {
-                _ if self.is_worker(number) => Caller::Worker,
-                Handler::Stored if !self.breaks(Rule::NotDoneStaysTrue) => Caller::ClientWithStoredRequest,
-                _ => Caller::Client,
+            claim: ClaimFacts {
+                caller,
+                is_job: false,
+                prior_record: PriorRecord::FreeKey,
+                earlier_owners: if self.breaks(Rule::FreeFirstOwner) {
+                    0
+                } else {
+                    u64::from(attempt.fence.token) - 1
+                },
+                crashed_runs: 0,
+                may_be_listed: false,
             },
-            earlier_owners: if self.breaks(Rule::FreeFirstOwner) {
-                0
-            } else {
-                u64::from(attempt.fence.token) - 1
+            journal: JournalFacts { reached, is_stopped: false, not_done_findings: 0, has_deadline: false },
+            work: WorkFacts {
+                has_requested_effect: attempt.ran != 0 && !self.breaks(Rule::FreeNothingCalled),
+                has_live_call: marks.any(|(kind, mark)| !kind.is_repeatable() && mark != Mark::Blank),
+                has_repeatable_call: false,
+                has_advanced: false,
+                has_unreached_entry: false,
+                halt: None,
+                has_dropped_transaction: false,
+                lacks_booking: false,
+                has_own_error: false,
+                was_response_rejected: false,
             },
-            has_requested_effect: attempt.ran != 0 && !self.breaks(Rule::FreeNothingCalled),
-            is_old: self.is_worker(number)
-                && self.bounds.handler == Handler::OldRequest
-                && !self.breaks(Rule::OldNotCalled),
-            has_live_call: self
-                .effects
-                .iter()
-                .zip(attempt.journal.0)
-                .any(|(kind, mark)| !kind.is_repeatable() && mark != Mark::Blank),
-            ..Facts::default()
+            returned: ReturnFacts { is_detached: false, leaves_key_free: false, denial: Denial::Nothing },
+            ending: EndFacts { stage: Stage::Running, objection: None, cause: None, is_note_lost: false },
         }
     }
 
     pub(crate) fn may_call(&self, number: Number, attempt: &Attempt) -> bool {
-        may_call(&self.facts(number, attempt))
+        let Facts { claim, journal, work, .. } = self.facts(number, attempt);
+        may_call(claim.caller, journal.not_done_findings, work.has_live_call)
     }
 
     /// The last write after the handler has returned.
@@ -80,9 +97,9 @@ impl Model {
 
     /// The same for a handler that has lost its transaction, and refuses.
     pub(crate) fn end_without_rows(&self, number: Number, attempt: &Attempt) -> At {
-        let has_dropped_transaction = !self.breaks(Rule::RefusalNeedsRows);
-        let lacks_booking = has_dropped_transaction && self.has_result(attempt.journal);
-        let facts = Facts { has_dropped_transaction, lacks_booking, ..self.facts(number, attempt) };
+        let mut facts = self.facts(number, attempt);
+        facts.work.has_dropped_transaction = !self.breaks(Rule::RefusalNeedsRows);
+        facts.work.lacks_booking = facts.work.has_dropped_transaction && self.has_result(attempt.journal);
         last_write(decide(&facts, WorkResult::Refusal).end.expect("the run has not ended"))
     }
 
@@ -100,7 +117,8 @@ impl Model {
 
     /// Whether the client gets the handler's own response, which says that a refused call was not done.
     pub(crate) fn hears_not_done(&self, number: Number, attempt: &Attempt) -> bool {
-        let facts = Facts { denial: Denial::Work, ..self.facts(number, attempt) };
+        let mut facts = self.facts(number, attempt);
+        facts.returned.denial = Denial::Work;
         attempt.refused && decide(&facts, WorkResult::TryAgain).reply == CallerReply::FromWork
     }
 
@@ -118,9 +136,12 @@ impl Model {
             At::Take(seen) if seen.how == How::Reissued => PriorRecord::OwnClaim,
             _ => PriorRecord::FreeKey,
         };
-        let is_other_operation = attempt.fence.token == 1;
-        let facts =
-            Facts { prior_record, is_other_operation, was_reported_not_done, ..self.facts(number, attempt) };
-        (!may_start(&facts) || worker_limit(&facts).is_some()).then(|| last_write(end_without_work(&facts)))
+        let Facts { mut claim, journal, .. } = self.facts(number, attempt);
+        claim.prior_record = prior_record;
+        let found =
+            if was_reported_not_done { FoundJournal::ReportedNotDone } else { FoundJournal::Readable };
+        let start = StartFacts { journal: found, reached: journal.reached, is_record_missing: false };
+        let is_refused = !may_start(&claim, start) || worker_limit(&claim, journal).is_some();
+        is_refused.then(|| last_write(end_without_work(&claim, start)))
     }
 }
