@@ -155,8 +155,9 @@ impl Client {
 
     /// Says that a server has a new address. Only the scheme, the host and the port count: `https://old.example`.
     ///
-    /// Intents for the old address go to the new one with their keys, and their names stand for the same requests as before. The
-    /// server has to know the old keys: it is the same service, or has its data.
+    /// Intents that were recorded for the old address are sent to the new one, with the same keys. Recording
+    /// one of their names again, with either address, gives the same intent. The server at the new address
+    /// has to know the old keys: it is the same service, or has that service's data.
     #[must_use]
     pub fn moved(self, from: Uri, to: Uri) -> Self {
         self.set(|core| core.moved.push((from, to)))
@@ -168,17 +169,24 @@ impl Client {
         self.set(|core| core.codec = Some(Arc::new(codec)))
     }
 
-    /// Adds to each attempt the parts that are not stored, such as the current credentials. It must not change the method, the
-    /// address, the body or the key.
+    /// Calls `add` before each attempt, to add the parts of a request that the journal does not store, such
+    /// as the current credentials. `add` must not change the method, the address, the body or the key.
     ///
-    /// `account` is the stable id of the account whose credentials these are, and never a token. It has 1 to 255
-    /// bytes, and is stored with each new intent. The client then neither lists nor touches the intents of another
-    /// account, for which the same key would be a new payment. An intent without an account belongs to everybody.
-    /// For each account that signs in, call this on a clone of the client, record through that clone, and let `add`
-    /// use only that account's token.
+    /// `account` is the stable id of the account whose credentials `add` uses, and never a token. It has 1 to
+    /// 255 bytes, and the client stores it with each request that it records (each *intent*).
     ///
-    /// An error ends the call with `Unsendable`. Its text is in that error and in the log, with at most the host of
-    /// an HTTP URL. The intent stays in the journal.
+    /// Suppose that Ann's charge is unfinished when Bob signs in on the same device. Under Bob's token, the
+    /// server would take Ann's key for a new payment. So a client neither lists nor touches the intents of
+    /// another account. For each account that signs in, clone the client, call this method on the clone, and
+    /// let `add` use only that account's token. Then call `record` and `send` for that account's requests on
+    /// the client that this method returns.
+    ///
+    /// An intent has no account if it was recorded by a client without `each_attempt`. Every client of the
+    /// journal lists such an intent, and sends it with its own credentials.
+    ///
+    /// If `add` returns an error, the call that makes the attempt fails with `Unsendable`, and the intent
+    /// stays in the journal. The innermost cause of `add`'s error appears in the `Unsendable` error and in
+    /// the log. Of an HTTP URL in that text, at most the host is shown.
     #[must_use]
     pub fn each_attempt(
         self,
@@ -195,9 +203,10 @@ impl Client {
     /// `http::Request` or a [`Draft`].
     ///
     /// # Errors
-    /// `OtherDraft` if another request has this name, and `OtherAccount` if another account has.
-    /// `Invalid` if the request cannot be sent, is too large
-    /// or holds credentials. `Journal` if the journal or the codec failed: make the same call again.
+    /// * `OtherDraft` if another request is recorded under this name.
+    /// * `OtherAccount` if another account has recorded this name.
+    /// * `Invalid` if the request cannot be sent, is too large or holds credentials.
+    /// * `Journal` if the journal or the codec failed: make the same call again.
     ///
     /// # Cancel safety
     /// After a dropped call, the intent is in the journal or not. The next call with this name settles that.
@@ -211,9 +220,12 @@ impl Client {
     /// again. While another caller sends the same intent, this call waits for the outcome.
     ///
     /// # Errors
-    /// `Unsendable` if the sender refuses the request, or `each_attempt` failed. `KeyReused` if the server says that the key stands
-    /// for another request. `OtherAccount`. `Gone` if the intent was removed. `Journal` if the journal or the codec failed: record the same name
-    /// again, and send the intent that you get.
+    /// * `Unsendable` if the sender refuses the request, or `each_attempt` failed.
+    /// * `KeyReused` if the server says that the key stands for another request.
+    /// * `OtherAccount` if another account has recorded the intent.
+    /// * `Gone` if the intent was removed.
+    /// * `Journal` if the journal or the codec failed: record the same name again, and send the intent that
+    ///   you get.
     ///
     /// # Cancel safety
     /// A dropped call sends nothing more. Its last request may have been carried out. The intent stays in the
@@ -226,9 +238,13 @@ impl Client {
     /// Sends each [unfinished](Self::unfinished) intent once, 64 at a time and in no order, and reports the
     /// outcome of each with its name.
     ///
-    /// Call it when a process starts, because a crash may have interrupted some, and then every few minutes. It leaves out intents that are
-    /// recorded meanwhile. It sends none that is [too old](Self::too_old), and reports each of those in every call, until you
-    /// have [looked it up](Intent::needs_look_up). It does not wait for the `Retry-After` that an earlier call has got.
+    /// Call it when a process starts, because a crash may have interrupted some intents, and then every few
+    /// minutes. It leaves out intents that are recorded while it runs. If an earlier call has given up after
+    /// a response with `Retry-After`, this call does not wait for that time.
+    ///
+    /// It sends no intent that is [too old](Self::too_old), but reports each of those in every call. To end
+    /// the reports, [look the operation up](Intent::needs_look_up), and then [`settle`](Self::settle) or
+    /// [`forget`](Self::forget) the intent.
     ///
     /// ```no_run
     /// # async fn example(client: idem_client::Client) -> Result<(), idem_client::Error> {
@@ -338,8 +354,9 @@ impl Client {
     /// Removes an intent, with or without a response. The next request with its name is a new operation with
     /// a new key.
     ///
-    /// This is the decision of a person: a second charge begins here. `checked` says how he knows that the operation did not happen,
-    /// such as `no payment for order 42 at the provider`. It goes to the log.
+    /// Leave this decision to a person. If the operation has happened after all, the next request with this
+    /// name charges the card a second time. `checked` says how that person knows that the operation did not
+    /// happen, such as `no payment for order 42 at the provider`, and goes to the log.
     ///
     /// # Errors
     /// `Invalid` if `checked` is empty. `OtherAccount`. `Gone` if the intent was removed. `Journal` if the journal failed, or the intent is being
@@ -365,7 +382,8 @@ impl Client {
     /// Removes the intents that got their response more than `kept_for` ago, and returns how many. Call it at
     /// the start or once a day, because nothing else removes them.
     ///
-    /// Their names become free. So keep intents for longer than a caller could ask for the same operation again.
+    /// The name of a removed intent gets a new key when it is recorded again, so its card would be charged
+    /// again. Make `kept_for` longer than the time in which your code could ask for the same operation again.
     ///
     /// # Errors
     /// `Journal` if the journal failed.

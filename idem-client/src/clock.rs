@@ -9,8 +9,9 @@ use uuid::Uuid;
 
 /// The time of day for a journal's entries, in whole milliseconds.
 ///
-/// This clock follows the later of the system clock and a monotonic clock. So a system clock that is set back has no effect, and
-/// a key can become too old too early, but never too late. When a test advances tokio's clock, this clock advances too.
+/// This clock follows the later of the system clock and a monotonic clock, so setting the system clock back while the
+/// process runs has no effect. The client may therefore stop sending a key earlier than it had to, but not later. When
+/// a test advances tokio's clock, this clock advances too.
 #[expect(
     clippy::disallowed_methods,
     reason = "an entry outlives its process, and with it every monotonic clock"

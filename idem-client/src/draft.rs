@@ -90,13 +90,16 @@ impl Draft {
         Self { method: parts.method, uri: parts.uri, headers: parts.headers, body: body.into(), key: None }
     }
 
-    /// Chooses the key: one that was sent before this client knew of the operation, or the [digest](Key::digest) of text that names the
-    /// operation for ever. Such a key survives even the loss of the journal.
+    /// Chooses the key, in place of a random one.
     ///
-    /// Use ids of your business for the text, and never a time or a token, because the next attempt would have another one. Name the
-    /// environment too if a test system sends to the same server.
+    /// Pass the [digest](Key::digest) of a text that names the operation for ever. Such a key survives even
+    /// the loss of the journal. Build the text from the ids of your business, and never from a time or a
+    /// token, because the next attempt would then have another key. Name the environment too if a test system
+    /// sends to the same server.
     ///
-    /// The client counts the age of a key from its own first attempt. Do not give it a key that the server may forget earlier.
+    /// You can also pass a key that was sent before this client knew of the operation. But the client counts
+    /// the age of a key from its own first attempt, and the server from the earlier one. Do not pass a key
+    /// that the server may forget while the client still sends it, or the operation could happen again.
     #[must_use]
     pub fn key(self, key: Key) -> Self {
         Self { key: Some(key), ..self }

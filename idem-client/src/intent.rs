@@ -6,8 +6,9 @@ use crate::{journal::Entry, retry::Doubt};
 
 /// A request with its key, on disk before its first byte is sent.
 ///
-/// [`Client::record`](crate::Client::record) and the journal's lists create it, and [`Client::send`](crate::Client::send) takes
-/// it. So no retry loop can create a key, and no key is sent that a crash could lose.
+/// You get an intent from [`Client::record`](crate::Client::record), `Client::unfinished` or
+/// `Client::too_old`, and [`Client::send`](crate::Client::send) takes nothing else. So no retry loop can
+/// create a key, and no key is sent that a crash could lose.
 #[derive(Debug)]
 #[must_use = "the intent is on disk, but it is not sent yet"]
 pub struct Intent {

@@ -26,9 +26,11 @@ pub use crate::clock::now;
 /// [`replace`](Self::replace) succeeds for one. So several tasks and processes can agree on one sender. [`Entry`] decides what is
 /// in an entry and which caller may send it, and the journal only stores it. [`Entry::encode`] turns an entry into bytes.
 ///
-/// After an error, every method can be called again with the same arguments. `Unavailable` means that nothing was done, `Unknown`
-/// that the call may have been done, `Corrupt` that the data cannot be trusted. Never report corrupt data as a missing entry,
-/// because a name without an entry gets a new key. The cases of `idem_client::conformance` test any journal.
+/// After an error, every method can be called again with the same arguments. The kind `Unavailable` means that nothing
+/// was done, `Unknown` that the call may have been done, and `Corrupt` that the data cannot be trusted.
+///
+/// Never report corrupt data as a missing entry, because a name without an entry gets a new key, and its card would be
+/// charged again. The cases of `idem_client::conformance` test any journal.
 #[async_trait]
 pub trait Journal: Debug + Send + Sync + 'static {
     /// The time for the entries: [`now`], or the time of a database that several machines share.

@@ -120,17 +120,21 @@ pub enum Doubt {
     /// The request cannot be sent: the sender refuses its address or a header, or `each_attempt` failed.
     #[error("the request cannot be sent; check its address and headers")]
     Unsendable,
-    /// The last response has this status, and nothing shows that it comes from the operation. A login, a proxy
-    /// or a redirect may have given it, or the handler with a refusal that it has not stored. An earlier
-    /// attempt may still succeed, so end such an intent with [`Client::cancel`](crate::Client::cancel).
+    /// The last response has this status, and nothing shows that it comes from the operation. It may come
+    /// from a login page, a proxy or a redirect, or be a refusal that the server's handler has not stored.
+    ///
+    /// An earlier attempt may still succeed, so do not treat the operation as failed. End the intent with
+    /// [`Client::cancel`](crate::Client::cancel), which asks the server to cancel the key if nothing was
+    /// done.
     #[error(
         "a login or a proxy answered {0}, not the operation, or the server has not stored its refusal; check the \
          credentials, the address and the request, and try again or call `Client::cancel`"
     )]
     Intercepted(StatusCode),
-    /// The server responded with a success, and without the header that marks its responses. The operation
-    /// has probably happened. If the server ignores keys, a further attempt would do it again. So there is
-    /// none until you set the rules of this server, with [`Client::host_at`](crate::Client::host_at).
+    /// The server responded with a success, but without the header that marks its responses, by default
+    /// `Idempotent-Replayed`. The operation has probably happened. If the server ignores keys, a further
+    /// attempt would do it again. So the client makes no further attempt until you give this server rules
+    /// that expect no such header, with [`Client::host_at`](crate::Client::host_at).
     #[error(
         "a success without the mark of the operation; does this server use idem? Choose its rules: `Host`"
     )]
@@ -169,7 +173,8 @@ impl Default for Retry {
     /// 10 failures within 3 minutes, and 30 seconds for each attempt. A pause takes at least 50 ms, up to 400 ms after the first
     /// failure, and up to 20 s after later ones.
     ///
-    /// A server that dies at work holds its lease for 90 s. So a call of 3 minutes usually outlives the lease.
+    /// If a server that uses idem dies during a request, retries of that request get 409 for up to 90 s by
+    /// default. So a call of 3 minutes usually lasts until a retry can continue the work.
     fn default() -> Self {
         Self {
             failures: 10,
@@ -197,16 +202,20 @@ impl Retry {
         Self { within: bounded(within), ..self }
     }
 
-    /// How long one attempt waits for its whole response. Other callers wait as long if the process dies
-    /// during the attempt.
+    /// How long one attempt waits for its whole response. If the process dies during an attempt, other
+    /// callers that send the same intent wait until this time, and 5 seconds more, have passed since the
+    /// attempt began.
     #[must_use]
     pub const fn attempt_within(self, attempt_within: Duration) -> Self {
         Self { attempt_within: bounded(attempt_within), ..self }
     }
 
-    /// The pauses between attempts. A pause takes at least `floor`. It takes at most `base` after the first failure, twice as
-    /// much after each further one, and never more than `cap`. If a server asks for a longer pause, it gets one
-    /// within this call of `send`. The journal does not remember it for the next call, or for `resume`.
+    /// The pauses between attempts. A pause takes at least `floor`. It takes at most `base` after the first
+    /// failure, twice as much after each further one, and never more than `cap`.
+    ///
+    /// If a server asks for a longer pause with `Retry-After`, this call of `send` makes no attempt before
+    /// that time. If the call gives up instead of waiting, the journal does not remember the pause for the
+    /// next `send` or `resume`.
     #[must_use]
     pub const fn pauses(self, floor: Duration, base: Duration, cap: Duration) -> Self {
         Self { floor: bounded(floor), base: bounded(base), cap: bounded(cap), ..self }
@@ -246,13 +255,17 @@ const fn bounded(span: Duration) -> Duration {
 
 /// Decides what to do after an attempt. `roll` is a random number from 0 to 1.
 ///
-/// Everything else depends on the arguments, in this order. A final response ends the operation. Then come
-/// the limits: the server's memory, the attempts, the time and the budget.
+/// The result depends only on the arguments. A final response ends the operation. Without one, the limits are
+/// checked in this order: how long the server remembers the key, the number of failed attempts, the time of
+/// the call, and the budget for retries.
 ///
-/// After an attempt that may have been carried out, a refusal is final only with proof that it comes from the
-/// operation: [`Host::replayed_header`] or [`Host::final_if`]. A redirect, 401, 407 or an HTML page may come
-/// from a login, and is not final in a first attempt either. With [`Host::marks_answers`], the same holds for
-/// an unmarked success, 403, 404 or 405. A 5xx is never final, because it may follow a charge.
+/// These responses are not final:
+///
+/// * A refusal after an attempt that may have been carried out, unless it has proof that it comes from the
+///   operation: [`Host::replayed_header`] or [`Host::final_if`].
+/// * A redirect, 401, 407 or an HTML page without such proof, even in a first attempt, since it may come from
+///   a login. With [`Host::marks_answers`], the same holds for a success, 403, 404 or 405.
+/// * Any 5xx, because it may follow a charge.
 ///
 /// ```
 /// use bytes::Bytes;

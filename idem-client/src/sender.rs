@@ -25,8 +25,9 @@ const LARGEST_ANSWER: usize = 1 << 24;
 
 /// Sends a request once, and reads the whole response.
 ///
-/// A sender follows no redirects, makes no retries and sends nothing as TLS early data. The caller decides about these, because a
-/// server could not tell such a repeat from another one. The caller also limits the time: it drops a call that takes too long.
+/// A sender follows no redirects, makes no retries and sends nothing as TLS early data. Each of these can repeat a
+/// request, and a server could not tell such a repeat from any other, so only the sender's caller decides about
+/// repeats. The caller also limits the time: it drops the future of a call that takes too long.
 #[async_trait]
 pub trait Sender: Debug + Send + Sync {
     /// Sends one request. A request with [`FreshConnection`] in its extensions needs a new connection.

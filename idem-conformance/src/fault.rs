@@ -59,8 +59,10 @@ impl Call {
 
 /// Wraps any store and adds planned faults. Clones share the plan.
 ///
-/// Each planned fault applies to one call of its kind, in the order of planning. A call without a fault goes through. `ended`
-/// returns nothing: for this method a lost reply and a definite error differ only in whether the store gets the notice.
+/// Each planned fault applies to one call of its kind, in the order of planning. A call without a fault goes through.
+///
+/// The method `KeyStore::ended` returns nothing, so its caller sees no fault. With a lost reply the inner store still
+/// gets that call, and with a definite error it does not.
 ///
 /// ```
 /// use std::{sync::Arc, time::Duration};

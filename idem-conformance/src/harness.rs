@@ -68,19 +68,23 @@ pub trait Harness: Send + Sync + Sized + 'static {
     /// The same records through another connection, as another process sees them.
     async fn second(&self) -> Arc<dyn Admin>;
 
-    /// The same store without its records, if that is cheaper than a fresh one. Not called while a call is in progress.
-    /// The suite calls it between two walks, and the benchmark between two rounds.
+    /// Returns a harness whose store is empty. The default starts a fresh one; override it if deleting the
+    /// records is cheaper.
+    ///
+    /// The suite calls it between two random walks of `lockstep::run`, and the benchmark between two rounds.
+    /// No call of the store is in progress then.
     async fn emptied(self) -> Self {
         drop(self);
         Self::start().await
     }
 
-    /// The most by which `InProgress` may understate the rest of the lease. Zero by default.
+    /// The most by which the `retry_after` of `InProgress` may be shorter than the time that is left of the owner's
+    /// lease. Zero by default.
     ///
-    /// Use it for a store with a cache in front that counts a lease from the time at which the claim was sent. Such a cache may
-    /// understate the rest by at most the duration of a claim. No store may ever overstate the rest.
+    /// Use it for a store with a cache in front that counts a lease from the time at which the claim was sent. Such a
+    /// cache may report too little by at most the duration of a claim. No store may ever report more time than is left.
     ///
-    /// If it is not zero, the cases of the group `stress` accept `InProgress` from the cache at any time.
+    /// If this value is not zero, the cases of the group `stress` accept `InProgress` from the cache at any time.
     fn understatement(&self) -> Duration {
         Duration::ZERO
     }
@@ -115,7 +119,8 @@ pub trait Harness: Send + Sync + Sized + 'static {
     }
 
     /// Whether an application can have tables beside the store; `true` by default. If it can, a crash test
-    /// says on standard error which faults it leaves out for lack of the next two hooks.
+    /// says on standard error which faults it leaves out for lack of the hooks [`tables`](Self::tables) and
+    /// [`fail_writes`](Self::fail_writes).
     fn has_tables(&self) -> bool {
         true
     }

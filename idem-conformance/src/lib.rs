@@ -37,15 +37,20 @@
 //!
 //! # How it checks a store
 //!
-//! Cases do not repeat the rules. The suite reads the whole record after each call over another connection.
-//! It compares the outcome and the record with the result of the pure functions of
-//! [`idem_core::store::state`]. Calls at the same time must match *some* order of these calls. Each time must
-//! lie between two readings of the store's clock, one before the call and one after. Only one case compares
-//! that clock with real time, if the harness [has a real clock](Harness::has_real_clock).
+//! The cases have no copy of the rules for a store. After each call, the suite reads the whole record over
+//! another connection. It compares the call's outcome and the record with the result of the pure functions of
+//! [`idem_core::store::state`]. The outcomes of concurrent calls must match *some* order of these calls.
 //!
-//! A case says so on standard error if it is skipped for lack of a hook, or still runs after 20 seconds. It
-//! fails after 2 minutes, unless the store blocks its thread: then you have to stop the test. A failure gives
-//! the name, the promise and what was seen, followed by the likely cause, the last input and the store's last errors:
+//! Each time that a call writes must fit between two readings of the store's clock, one before the call and
+//! one after. Only one case compares that clock with real time, if the harness [has a real
+//! clock](Harness::has_real_clock).
+//!
+//! A case prints a note to standard error if it is skipped for lack of a hook, which is an optional method of
+//! the harness, or if it still runs after 20 seconds. A case fails after 2 minutes, unless the store blocks
+//! its thread: then you have to stop the test.
+//!
+//! A failure gives the case's name, its promise and what was seen, followed by the likely cause, the last
+//! input and the store's last errors:
 //!
 //! ```text
 //! lease_takeover_has_one_winner: of many callers that find the lease over exactly one takes the record over
@@ -81,9 +86,11 @@
 //!
 //! The suite also does not read what the store logs with `tracing`, and does not test the limit of 100,000 at which
 //! `Depth` stops counting. It checks the leases and backoffs of messages only to within two minutes, and for
-//! `wait_for_messages` it checks only that the call waits. A case that prints "skipped" has left out the checks that
-//! need the missing hook or ability. A case that prints "left out poll points" has passed, but the store was too slow
-//! for it to pause or drop a call at every point.
+//! `wait_for_messages` it checks only that the call waits.
+//!
+//! A case that prints "skipped" has left out the checks that need the missing hook or ability. A case that prints "left
+//! out poll points" has passed, but the store was too slow for the case to pause or drop a call at every point at which
+//! the call awaits.
 //!
 #![doc = include_str!("optional.md")]
 #![cfg_attr(docsrs, feature(doc_cfg))]

@@ -32,12 +32,15 @@ const STEPS: usize = 100_000;
 /// Runs two to four callers on one key, `histories` times. Looks for an order of their calls in which
 /// [`idem_core::store::state`] gives each call the outcome that it got.
 ///
-/// A history has at most 24 calls over both handles of the store: claims, claims sent again, renewals, lease
-/// releases, checkpoints, ends, decisions, looks and sweeps. The key is free, claimed, past its lease, with a
-/// start record, in doubt, released, completed or expired. Some replies and requests are lost, and some calls
-/// arrive late: a call that returned `Unknown` may have been done at any time after its start, or never. A
-/// call that returned before another call began must come first. Time passes only between histories. If
-/// [`Harness::understatement`] is not zero, a cache may answer `InProgress` at any time.
+/// A *history* is one such run, with at most 24 calls over `Harness::store` and `Harness::second`: claims,
+/// claims sent again, renewals, lease releases, checkpoints, ends, decisions, looks and sweeps. At its start,
+/// the key is free, claimed, past its lease, with a start record, in doubt, released, completed or expired.
+/// Time passes only between histories.
+///
+/// Some replies and requests are lost, and some calls arrive late. So in the order, a call that returned
+/// `Unknown` may stand at any point after its start, or be missing. A call that returned an outcome before
+/// another call began must come first. If [`Harness::understatement`] is not zero, a cache may answer
+/// `InProgress` at any time.
 ///
 /// [`suite!`](crate::suite!) runs up to 100 histories. Call this function for more, or to repeat a seed.
 ///

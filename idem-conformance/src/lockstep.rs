@@ -21,9 +21,13 @@ use crate::{Harness, Tally, seed};
 /// that passes all ends. A walk that fails is shortened until it needs every call, and simplified as long as it still fails.
 ///
 /// If a record shows the time of the store's clock, its other times may differ from that time by the duration of the call,
-/// because a store may read its clock twice. Times that a call does not write must not change. The walk stays 7 seconds away from
-/// each end of a lease, of a retention and of a time for repeating, so a slow machine changes nothing. If
-/// [`Harness::understatement`] is not zero, a cache may answer `InProgress` at any time, which the tally counts as `"stale"`.
+/// because a store may read its clock twice. Times that a call does not write must not change.
+///
+/// A walk makes no call within 7 seconds of the end of a lease, of a retention, or of the time in which an operation may be
+/// repeated. So a slow machine changes no outcome.
+///
+/// If [`Harness::understatement`] is not zero, a cache may answer `InProgress` at any time, which the tally counts as
+/// `"stale"`.
 ///
 /// [`suite!`](crate::suite!) makes up to 30 walks of 40 calls. Call this function for more, or to shorten a walk that fails.
 ///

@@ -27,19 +27,25 @@ use tracing::warn;
 /// creates none, and publishing without a stream fails. The payload is sent byte for byte, with the message's headers, its
 /// `Content-Type`, and its id as `Nats-Msg-Id`.
 ///
-/// A stream ignores a second message with the same id within its duplicate window (`duplicate_window`, two minutes by default). A
-/// message can still arrive twice: after this window, through a second stream, or by redelivery. So use an
-/// inbox in the consumer, with the id from the header. An ignored message is logged, and counted in
-/// `idem_outbox_duplicates_total`. A purge does not end the window, so wait for it before you emit again.
+/// A stream ignores a second message with the same id within its duplicate window (`duplicate_window`, two minutes by
+/// default). The publisher logs an ignored message, and counts it in `idem_outbox_duplicates_total`. Purging a stream
+/// does not make it forget the ids, so after a purge, wait until the window has passed before you emit a message with
+/// the same id again.
 ///
-/// Headers that begin with `nats-` get the spelling that the server obeys. A message becomes a dead letter at
-/// once if a `Nats-Expected-…` header does not hold, or if it is too large for the server or the stream.
+/// A message can still arrive twice: after the duplicate window, through a second stream, or by redelivery. So use an
+/// inbox in the consumer, with the id from the header `Nats-Msg-Id`.
+///
+/// The server knows its own headers in one spelling only, so a name that begins with `nats-` is sent with
+/// capitals, as in `Nats-Expected-Stream`.
+///
+/// A message becomes a dead letter at once, without a retry, if the condition in a `Nats-Expected-…` header
+/// is false, or if the message is too large for the server or the stream.
 ///
 /// This crate turns on the provider `ring` of rustls. If another dependency turns on `aws-lc-rs`, as
 /// reqwest's feature `rustls` does, rustls panics at the first TLS connection, unless `main` has called
 /// `rustls::crypto::ring::default_provider().install_default()`.
 ///
-/// The context limits the wait for an acknowledgement, by default to 5 seconds.
+/// The `Context` that you pass to `new` limits the wait for an acknowledgement, by default to 5 seconds.
 ///
 /// ```no_run
 /// # async fn open() -> Result<(), Box<dyn std::error::Error>> {

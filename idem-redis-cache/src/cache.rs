@@ -35,8 +35,8 @@ use crate::{
 ///
 /// # Cancel safety
 ///
-/// A dropped call has the same effect on the store as without the cache. Its hint may be missing, which costs the store one more
-/// question, or may outlive the owner, as after a crash.
+/// A dropped call has the same effect on the store as without the cache. The key's hint may then be missing, so that a
+/// duplicate asks the store. The hint may also stay after its request has stopped running, as after a crash.
 #[derive(Clone, Debug)]
 pub struct NegativeCache<S> {
     store: S,

@@ -152,8 +152,11 @@ impl Hints {
         Ok(self)
     }
 
-    /// The longest lease that gets a hint, and the longest time to live of a valid hint; default 15 minutes. So Redis can tell no
-    /// client to wait longer than this.
+    /// The longest lease that gets a hint; default 15 minutes. A lease is the time for which an attempt holds
+    /// its key without renewing it.
+    ///
+    /// The cache also ignores a hint with a longer time to live. So Redis can tell no client to wait longer
+    /// than this.
     ///
     /// # Errors
     /// [`Invalid`] unless it is 1 s to 24 hours.

@@ -17,9 +17,12 @@ use crate::{
 impl Client {
     /// Asks the server of an intent what has become of it, in one attempt. Nothing is written on either side.
     ///
-    /// `path` is the route of the server's `Idempotency::status`, such as `/keys`. The question has the headers
-    /// of the recorded request and of [`each_attempt`](Self::each_attempt). If the server may have forgotten the
-    /// key, `Unknown` and `Cancelled` prove nothing, and become `Expired`.
+    /// `path` is the route of the server's `Idempotency::status`, such as `/keys`. The request to that route
+    /// has the headers of the recorded request and of [`each_attempt`](Self::each_attempt).
+    ///
+    /// If the intent is so old that the server may have forgotten its key, the statuses `Unknown` and
+    /// `Cancelled` do not prove that nothing was done. This method then returns `KeyStatus::Expired` in their
+    /// place.
     ///
     /// # Errors
     /// `Invalid` unless the path begins with `/`. `OtherAccount`, `Unanswered`, `Unsendable`, `Gone`, `Journal`.
@@ -44,7 +47,8 @@ impl Client {
     /// A response is in the journal before this returns it.
     ///
     /// # Errors
-    /// As for [`ask`](Self::ask). The key may be cancelled then: call again, or send the intent.
+    /// As for [`ask`](Self::ask). The server may have cancelled the key despite the error, so call `cancel`
+    /// again, or send the intent.
     ///
     /// # Cancel safety
     /// A dropped call may have cancelled the key. The next `cancel` or `send` returns that response.

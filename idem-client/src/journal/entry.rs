@@ -23,10 +23,11 @@ pub struct Entry {
     pub account: Option<String>,
     /// The key, which is created once and sent with every attempt.
     pub key: Key,
-    /// The header with the key, as the server expected it when the intent was recorded. Another form could be another key for it.
+    /// The header with the key, in the form that the server expected when the intent was recorded, such as
+    /// quoted or bare. The server might take the same key in another form for a new key.
     ///
     /// The value is empty if the intent was recorded before release 0.1.0, when no form was stored. Then the
-    /// [`Host`] decides.
+    /// [`Host`] decides the form.
     pub key_header: (HeaderName, HeaderValue),
     /// The request, as the codec changed it.
     pub draft: Draft,

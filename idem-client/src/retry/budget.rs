@@ -14,11 +14,12 @@ const SERVERS: usize = 10_000;
 /// How many retries a client makes to one server, in addition to one for every ten operations that got their
 /// response.
 ///
-/// Retries multiply: three layers with three attempts each send 27 requests. When every request fails, a client with a budget
-/// soon sends each operation only once a call, and reports [`Doubt::Budget`](crate::Doubt::Budget).
+/// Retries multiply: three layers with three attempts each send 27 requests. When every request fails, the
+/// budget is soon used up. Each call of `send` then stops after its first failed attempt, and reports
+/// [`Doubt::Budget`](crate::Doubt::Budget).
 ///
-/// The default is 100 retries. A client remembers the partly used budgets of 10,000 servers, and refills all
-/// of them above that number.
+/// The default is 100 retries. A client remembers the partly used budgets of up to 10,000 servers. When one
+/// more server needs to be remembered, the budgets of all the others are refilled.
 ///
 /// **Source:** Amazon Builders' Library, "Timeouts, retries, and backoff with jitter" (token bucket).
 #[derive(Debug)]

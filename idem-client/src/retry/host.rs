@@ -24,11 +24,16 @@ const MARGIN: Duration = Duration::from_mins(5);
 /// | [`Host::adyen`] | bare | in progress | in progress with the code 704, else final | no |
 /// | [`Host::done_on_conflict`] | bare | done before: look the operation up | final | no |
 ///
-/// After an attempt that may have been carried out, a refusal also needs [proof](Self::final_if).
+/// A server *marks its responses* if each response that ends an operation has the header
+/// `Idempotent-Replayed`. After an attempt that may have been carried out, the client accepts a refusal as
+/// final only with [proof](Self::final_if) that it comes from the operation.
 ///
-/// The client knows only the attempts in its journal. It believes a 400 to its first attempt, even if a proxy
-/// forwarded the request before refusing it, or if a key from `Draft::key` was sent earlier. Presets other
-/// than `Host::idem` also assume that a 401, 407, 425 or 429 comes before any work.
+/// The client knows only the attempts in its journal, so it takes a 400 to its first attempt as final. The
+/// operation may have happened all the same, if a proxy forwarded the request before refusing it, or if a key
+/// from `Draft::key` was sent before this journal had it.
+///
+/// Presets other than `Host::idem` also assume that the server has done no work for an attempt that gets 401,
+/// 407, 425 or 429.
 #[derive(Clone, Debug)]
 pub struct Host {
     pub(crate) name: HeaderName,
@@ -101,8 +106,11 @@ impl Host {
         }
     }
 
-    /// Stripe: keys are bare, `Stripe-Should-Retry` decides, and a saved 500 needs a look-up. A replay or a
-    /// `card_error` proves a refusal.
+    /// Stripe: keys are sent without quotes, and the header `Stripe-Should-Retry` decides whether to try
+    /// again.
+    ///
+    /// If Stripe has saved a 500 for the key, you have to look the operation up. A replay, or a 402 with a
+    /// `card_error`, is [proof](Self::final_if) that a refusal comes from the operation.
     ///
     /// **Source:** Stripe's API reference, "Idempotent requests" and "Advanced error handling";
     /// stripe-ruby, `should_retry?`.
@@ -119,8 +127,11 @@ impl Host {
         }
     }
 
-    /// Adyen: keys are bare and kept for 7 days, `Transient-Error` decides, and the code 704 means "in
-    /// progress". An `Idempotency-Key` in the response proves a refusal.
+    /// Adyen: keys are sent without quotes, and kept for 7 days.
+    ///
+    /// The header `Transient-Error` decides whether to try again, and the error code 704 means "in progress".
+    /// The header `Idempotency-Key` in a 400 or 422 is [proof](Self::final_if) that the refusal comes from
+    /// the operation.
     ///
     /// A declined payment has the status 200: read its `resultCode`. A key has at most 64 characters. Regions
     /// do not share keys, so do not use [`Client::moved`](crate::Client::moved) between them.
@@ -162,8 +173,9 @@ impl Host {
 
     /// How long the server remembers a key, as its documentation says; default 24 hours.
     ///
-    /// The client stops sending a key 5 minutes before that time is over, or a tenth of the time before if that is less. For a
-    /// server that never forgets, use `Duration::MAX`, which counts as ten years.
+    /// The client stops sending a key 5 minutes before the retention is over. If the retention is shorter
+    /// than 50 minutes, that margin is a tenth of the retention. For a server that never forgets, use
+    /// `Duration::MAX`, which counts as ten years.
     #[must_use]
     pub fn retention(self, retention: Duration) -> Self {
         Self { retention: super::bounded(retention), ..self }
@@ -181,10 +193,11 @@ impl Host {
         Self { replayed: name, ..self }
     }
 
-    /// Whether that header is in every response that ended an operation, as `true` or `false`. Servers with
-    /// this library do so.
+    /// Whether the server puts the [`replayed_header`](Self::replayed_header), as `true` or `false`, into
+    /// every response that ends an operation. Servers that use idem do so.
     ///
-    /// Then a success without the header is not believed: it may come from a login page or a proxy.
+    /// If this is `true`, the client does not believe a success without that header, which may come from a
+    /// login page or a proxy. It reports `Sent::Unknown` instead.
     #[must_use]
     pub fn marks_answers(self, marks_answers: bool) -> Self {
         Self { marks_answers, ..self }
@@ -193,15 +206,25 @@ impl Host {
     /// Recognises responses that the server gives only after it has looked the key up, such as a declined
     /// card. It replaces the rule of the preset; only `stripe` and `adyen` have one.
     ///
-    /// Once an attempt may have arrived, a later 4xx could come from a proxy that never checked the key. So
-    /// the client accepts it only with proof that it comes from the operation, and otherwise reports
-    /// `Unknown`. The proof is this rule or the [`replayed_header`](Self::replayed_header), which is
-    /// `Idempotent-Replayed` by default. If your server gives no proof, use this rule to name the refusals
-    /// that only the operation can give. Do not accept what a gateway or a validation can return.
+    /// Suppose that the first attempt charges the card, and its response is lost. The client tries again, and
+    /// a proxy responds with 400 without asking the server. If the client believed that 400, you would report
+    /// a paid order as refused. So once an earlier attempt may have arrived, the client accepts a 4xx only
+    /// with proof that it comes from the operation, and otherwise reports `Sent::Unknown`.
     ///
-    /// A refusal that the server does not store, as with `Problem::leave_key_free`, has no proof either.
-    /// After a lost response, the intent stays `Unknown`, with the doubt `Intercepted`. End such an intent
-    /// with [`Client::cancel`](crate::Client::cancel), which needs the server's route for cancellations.
+    /// The proof is that `rule` returns `true`, or that the response has the
+    /// [`replayed_header`](Self::replayed_header), which is `Idempotent-Replayed` by default. If your server
+    /// gives no proof, let `rule` accept the refusals that only the operation can give. Do not accept what a
+    /// gateway or a validation can return.
+    ///
+    /// A server that uses idem gives no proof for a refusal that it does not store. Suppose that its handler
+    /// refuses a request with 400 and `Problem::leave_key_free`, and that this response is lost. Each retry
+    /// gets the same 400, but the client cannot tell it from a proxy's. So each `send` of that intent (the
+    /// request that you have recorded) returns `Sent::Unknown`, and `Intent::doubt` gives
+    /// `Doubt::Intercepted` as the reason.
+    ///
+    /// End such an intent with [`Client::cancel`](crate::Client::cancel), which asks the server to cancel the
+    /// key if nothing was done for it. The server needs a route for that: `Idempotency::cancel` under
+    /// `DELETE`, at a path such as `/keys`.
     ///
     /// ```
     /// let host = idem_client::Host::draft().final_if(|answer| answer.status() == 402);
@@ -225,7 +248,9 @@ impl Host {
 
     /// Tells the server the number of each attempt, in the header `Idempotency-Attempt`. Off by default.
     ///
-    /// Use it when the server has lost records before: with `Idempotency::doubt_unseen` it runs no retry of which it has none.
+    /// Use it for a server that can lose its records of keys, as in a failover. If that server sets
+    /// `Idempotency::doubt_unseen`, it does not run a retry whose key it has no record of, since the first
+    /// attempt may have charged the card.
     #[must_use]
     pub fn attempt_header(self, attempt_header: bool) -> Self {
         Self { attempt_header, ..self }

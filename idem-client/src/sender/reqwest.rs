@@ -51,8 +51,9 @@ struct Pool {
 const KEPT_FOR: Duration = Duration::from_secs(5);
 
 impl Reqwest {
-    /// A sender that makes its clients with `build`. After a request has timed out or was dropped, it
-    /// makes a new one, at most every 5 seconds. So create shared state, such as a cookie jar, outside `build`.
+    /// A sender that makes its reqwest clients with `build`. After a request has timed out or its future was
+    /// dropped, the sender calls `build` again for a new client, at most every 5 seconds. So create shared
+    /// state, such as a cookie jar, outside `build`.
     ///
     /// # Errors
     /// The errors of [`ClientBuilder::build`].

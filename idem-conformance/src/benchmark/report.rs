@@ -27,10 +27,13 @@ pub struct BenchmarkReport {
 }
 
 impl BenchmarkReport {
-    /// Returns a JSON object with the table in `text`, and `measurements`. Each of these has `store`,
-    /// `workload`, `in_flight`, `operations`, `rate`, `slowest_rate`, `fastest_rate`, `p50_seconds` and
-    /// `p99_seconds`. It also has the `ratio` to the first store, which is `null` for that one, and `is_noise`,
-    /// which says that the ranges of the two overlap. Unlike in `Display`, that may be the memory store.
+    /// Returns a JSON object with the table in `text`, and a list of `measurements`. Each measurement has
+    /// `store`, `workload`, `in_flight`, `operations`, `rate`, `slowest_rate`, `fastest_rate`, `p50_seconds`
+    /// and `p99_seconds`.
+    ///
+    /// A measurement also has `ratio`, which is its rate divided by that of the first store, or `null` for
+    /// the first store itself. `is_noise` says that the ranges of the two stores' rates overlap. Here the
+    /// first store may be the memory store, which `Display` passes over.
     pub fn json(&self) -> String {
         let [calls, charges] =
             [&self.measurements, &self.charges].map(|measurements| Table { measurements, baseline: None });

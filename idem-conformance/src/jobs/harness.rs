@@ -17,10 +17,11 @@ use crate::{Harness, outbox::OutboxHarness};
 /// skipped. A hook panics if the store fails. The cases about lists also need [`Harness::job_store`].
 #[async_trait]
 pub trait JobHarness: OutboxHarness {
-    /// Whether a case may be skipped for lack of this ability, which has the name that "skipped" prints.
+    /// Whether a case may be skipped because the store lacks this ability. `ability` is the name that a
+    /// skipped case prints.
     ///
-    /// By default any may be missing. Allow only those that your store leaves out on purpose, so that losing
-    /// another one fails its case.
+    /// By default any ability may be missing. Return `true` only for those that your store leaves out on
+    /// purpose, so that a case fails if your store loses another one.
     fn may_lack(&self, _ability: &str) -> bool {
         true
     }

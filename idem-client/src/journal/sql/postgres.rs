@@ -22,12 +22,15 @@ use connection::{Connections, Kind};
 
 /// A journal in a table of Postgres, for any number of processes and machines.
 ///
-/// An intent is as safe as the database's commits, so leave `fsync` on. With a synchronous standby, a call
-/// returns only what the standby has. The table is `idem_intent`. Entries use the database's time of day.
-/// This process reads it once, when it opens the journal, and then counts itself.
+/// The table is `idem_intent`. An intent is as safe as the database's commits, so leave `fsync` on. With a
+/// synchronous standby, a call returns only data that has reached the standby.
 ///
-/// Each call is a transaction of its own, and works behind a pooler. A connection of the pool that is inside
-/// a transaction, read-only or silent is closed. Opening the journal briefly needs one more connection.
+/// The times in the entries follow the database's clock. This process reads that clock once, when it opens
+/// the journal, and from then on adds the time that has passed by its own clock.
+///
+/// Each call is a transaction of its own, and works behind a pooler. If the pool gives the journal a
+/// connection that is inside a transaction, is read-only or does not respond, the journal closes that
+/// connection. Opening the journal briefly needs one connection in addition to the pool's.
 #[derive(Clone, Debug)]
 pub struct PostgresJournal {
     connections: Connections,
@@ -82,13 +85,19 @@ impl PostgresJournal {
     }
 
     /// Opens the journal in this schema, and creates the table if it is missing. Converts a table from before
-    /// release 0.1.0. Revokes the grants of the roles `anon`, `authenticated`, `anonymous` and `web_anon`, with which
-    /// some hosts serve a public API, unless the schema or row level security shuts them out.
+    /// release 0.1.0.
+    ///
+    /// Some database hosts serve a public API with the roles `anon`, `authenticated`, `anonymous` and
+    /// `web_anon`. This call revokes their grants on the table, unless the schema or row level security
+    /// already shuts them out.
     ///
     /// # Errors
-    /// `Unavailable` if the database does not respond within 10 seconds, or refuses a statement. `Invalid` if
-    /// row level security hides intents from this role, since their names would get new keys, or if the table
-    /// has an unknown or newer format. Also, with the statements to run, if it cannot safely revoke those grants.
+    /// * `Unavailable` if the database does not respond within 10 seconds, or refuses a statement.
+    /// * `Invalid` if row level security hides intents from the pool's role, since their names would get new
+    ///   keys.
+    /// * `Invalid` if the table has an unknown or newer format.
+    /// * `Invalid` if the call cannot safely revoke the grants of the public roles. The error has the
+    ///   statements to run.
     pub async fn open_in(pool: PgPool, schema: &str) -> Result<Self, StoreError> {
         let fresh = Connections::fresh(&pool);
         Self::prepare(pool, fresh, schema).await
