@@ -43,8 +43,9 @@ pub use stop_retry::{retry, stop};
 /// `idem-conformance` checks them. A wrapper forwards them.
 #[async_trait]
 pub trait Admin: KeyStore {
-    /// Deletes at most `limit` rows whose retention is over, and returns their number. Ended records,
-    /// published messages and inbox markers all count, since a worker calls again only after a full batch.
+    /// Deletes at most `limit` rows whose retention is over, and returns their number. That number includes
+    /// ended records, published messages and inbox markers, since a worker calls again at once only if the
+    /// number reaches `limit`.
     ///
     /// The step that deletes a row has to check its conditions again. A store never deletes an unpublished
     /// message, and may keep the tombstone of a dead letter, so that a repeated erase finds that message.
@@ -138,9 +139,10 @@ pub trait Admin: KeyStore {
     /// its retention is over. Open operations with their decisions, and unpublished messages, are counted and
     /// left. A message belongs to the scope while the record of its operation exists.
     ///
-    /// On Postgres, give the store a `call_timeout` of two minutes, as the command does. Records and messages
-    /// go in pages, but decisions, long journals and each `ANALYZE` take one statement. An erase reads the
-    /// whole outbox once, however small the scope is, and needs up to 16 bytes of memory for each record.
+    /// On Postgres, give the store a `call_timeout` of two minutes, as the `idem` command does. Records and
+    /// messages are erased in pages, but decisions, long journals and each `ANALYZE` take one statement. An
+    /// erase reads the whole outbox once, however small the scope is, and needs up to 16 bytes of memory for
+    /// each record.
     ///
     /// # Errors
     /// The errors of [`sweep`](Self::sweep). After any of them a part may be erased: call it again.

@@ -26,8 +26,9 @@
 //! # The command and the console
 //!
 //! The `idem` command reads the keyring from `--keyring FILE`, or from the same environment variables as
-//! `Keyring::from_env`. Leave out `strict` to work on a plaintext record. A search by content decrypts every
-//! record, so it is slow in a large table. Logs and the command show only a key's id, which has 8 hex digits.
+//! `Keyring::from_env`. To work on a plaintext record, leave the word `strict` out of that keyring. A search
+//! by content decrypts every record, so it is slow in a large table. Logs and the command show only a key's
+//! id, which has 8 hex digits.
 //!
 //! # A lost key
 //!

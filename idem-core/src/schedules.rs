@@ -50,7 +50,7 @@ struct Rig {
 
 impl Rig {
     fn new() -> Self {
-        // The time limit is long, so that no statement is given up in these tests.
+        // The time limit is long, so that no statement times out in these tests.
         let policy = Policy::default().lease(LEASE).settle_within(LONG);
         Self {
             records: Arc::default(),

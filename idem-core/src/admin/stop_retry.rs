@@ -116,7 +116,7 @@ fn unix_seconds(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// Commits the command in a checkpoint, and then gives up the lease.
+/// Commits the command in a checkpoint, and then ends the lease.
 async fn write_command(store: &dyn Admin, claim: &Claim, command: OperatorCommand) -> Result<(), Error> {
     let mut journal = Journal::decode(claim.checkpoint(), claim.point())?;
     journal.resume(None);

@@ -36,11 +36,13 @@ impl Engine {
 
     /// Cancels a key if nothing was done for it, and returns its status afterwards.
     ///
-    /// After [`Cancelled`](KeyStatus::Cancelled), each request with the key is refused, over HTTP with
-    /// [`StoredResponse::cancelled`](crate::StoredResponse::cancelled), and runs nothing, for the retention
-    /// of `policy`, which for a job is 30 days unless it sets one. Any other status means that the request
-    /// has won, and nothing was changed. A key whose record is deleted looks unused, so cancel only within
-    /// the retention of its first attempt.
+    /// After [`Cancelled`](KeyStatus::Cancelled), each request with the key is refused, and runs nothing. An
+    /// HTTP client gets [`StoredResponse::cancelled`](crate::StoredResponse::cancelled). The cancellation
+    /// lasts for the retention of `policy`, which for a job is 30 days unless the job sets another. Any other
+    /// status means that a request with the key has come first, and nothing was changed.
+    ///
+    /// Cancel only within the retention of the key's first attempt. Once its record is deleted, the key looks
+    /// unused, so you would get `Cancelled` even for a payment that was made.
     ///
     /// ```
     /// # #[cfg(feature = "__test")] {

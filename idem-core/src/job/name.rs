@@ -143,11 +143,11 @@ impl<I, O, D> JobName<I, O, D> {
     }
 
     /// Limits how many runs of this job a relay and its clones have at once; at least 1. A run counts until
-    /// it has really ended, also after [`within`](crate::outbox::Relay::within). The job's other messages
-    /// wait without a try.
+    /// it has really ended, also after [`within`](crate::outbox::Relay::within). At the limit, the job's
+    /// other messages wait, and use up none of their tries.
     ///
-    /// By default one job may take all [slots](crate::outbox::Relay::concurrency). Other processes and the
-    /// worker do not count.
+    /// By default one job may take all [slots](crate::outbox::Relay::concurrency). Runs in other processes
+    /// and runs by the worker do not count towards this limit.
     #[must_use]
     pub const fn concurrency(self, runs: usize) -> Self {
         Self { concurrency: Some(runs), ..self }
@@ -244,8 +244,9 @@ where
     /// # Ok::<_, idem::BoxError>(())
     /// ```
     ///
-    /// **If a customer chooses the time, build the message before the charge,** and emit it afterwards. An
-    /// error after the charge leaves the charge unbooked until a deploy allows the delay.
+    /// **If a customer chooses the time, build the message before the charge,** and emit it afterwards. This
+    /// method fails for a time beyond the longest delay. If it fails after the charge, the charge stays
+    /// unbooked for as long as the time is too far away, or until you deploy a longer delay.
     ///
     /// # Errors
     /// * The errors of [`message`](Self::message).
@@ -282,12 +283,15 @@ where
     /// Builds the job, with the settings of this name. `work` gets a clone of `state` in each run, and
     /// follows the rules of [`Job::new`].
     ///
-    /// Use it to [run](Job::run) the job from a handler, or to give it to a worker and a relay by hand. It
-    /// registers nothing, so the service or the worker needs the same work under this name.
+    /// Use it to [run](Job::run) the job from a handler, or to give it to a worker and a relay by hand. This
+    /// method tells no worker about the job. So if a handler runs the job, also register the same `work`
+    /// under this name, with `Service::job` or by hand with `Worker::job`. Otherwise no worker finishes the
+    /// job after a crash.
     ///
     /// A job that a handler runs is an operation of its own, and no effect of the request. So let the job
-    /// write the rows for its calls: the worker finishes the job, but not a request that has failed without
-    /// an effect.
+    /// write the rows for its calls. Suppose that the job charges a card, and the handler returns an error
+    /// before it has booked the charge. If the request has no effect or step of its own, the worker does not
+    /// run the handler again, and the charge stays unbooked unless the client retries.
     pub fn job<S, F, Fut>(self, engine: &Engine, state: S, work: F) -> Job<I, O>
     where
         S: Clone + Send + Sync + 'static,

@@ -143,7 +143,10 @@ impl Message {
     ///
     /// The id then survives a lost record, as after a failover or a restore, so an inbox recognises the
     /// second message. Use it only if clients never use a key again: the same request with the same key after
-    /// its retention gets the same id, and its message is dropped as a duplicate. It needs an operation.
+    /// its retention gets the same id, and its message is dropped as a duplicate.
+    ///
+    /// Emit such a message only in the transaction of an operation. Any other transaction has no key to
+    /// derive the id from, and returns an error.
     pub fn stable_id(mut self) -> Self {
         self.has_stable_id = true;
         self

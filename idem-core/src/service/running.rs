@@ -95,10 +95,13 @@ impl Running {
     /// Runs what is due for a service that was started [on demand](super::Service::on_demand): reconciliations,
     /// abandoned requests, queued jobs and events. Each call also deletes up to 1,000 expired rows.
     ///
-    /// It returns after a round that has ended no operation and no message. It begins nothing after the time `within`,
-    /// but waits for what it has begun, so **it can overrun by its longest run,** up to 15 minutes. A call that comes
-    /// during another one waits for its turn. The service stays open, so you can call it again. Call
-    /// [`stop`](Self::stop) before the process exits. If more rows expire than the calls delete, also run `idem sweep`.
+    /// It works in rounds, and returns after a round that has ended no operation and no message. It begins
+    /// nothing after the time `within`, but waits for what it has begun, so **it can overrun by its longest
+    /// run,** up to 15 minutes.
+    ///
+    /// A pass that is called during another one waits for its turn. The service stays open, so you can call
+    /// `pass` again. Call [`stop`](Self::stop) before the process exits. If more rows expire than your passes
+    /// delete, also run `idem sweep`.
     ///
     /// Set the timeouts of the host and of its timer to `within` plus the time of your slowest handler. A pass
     /// continues if the timer hangs up, but the host may then freeze it. Do not stretch the interval to hours: idem
@@ -110,9 +113,11 @@ impl Running {
     /// * **Each call reads the outbox from its start.** If a backlog that cannot run, such as 250,000 jobs behind a
     ///   dead letter, takes longer to read than `within`, no call reaches the messages behind it. Each is then cut
     ///   short. Clear the backlog, or allow more time.
-    /// * **The worker gives up a kind of work after eight failures in a row,** and the result does not show that. A
-    ///   service that stays open remembers their backoffs, and reaches the others in later calls. A program that exits
-    ///   after each call does not, so older doubts that stay unknown can keep it from ever asking about a newer one.
+    /// * **After eight failures in a row for one route, job or effect, the worker skips its other
+    ///   operations,** and the result does not show that. A service that stays open remembers which
+    ///   operations have failed, and reaches the others in later calls. A program that exits after each call
+    ///   forgets the failures. So if the provider cannot tell the outcome of many older calls, that program
+    ///   may never ask about a newer one.
     /// * Such a program also forgets the failures of a topic, so a lone failing event never becomes a dead letter.
     /// * A run that waits for its store for longer than the policy's `settle_within` outlasts the call, and may not be
     ///   counted in the result.
@@ -140,8 +145,8 @@ impl Running {
     /// refuses new requests with 503.
     ///
     /// Runs may finish by themselves for the time `within`. Ending the leases of the others can take 10
-    /// seconds more. A [pass](Self::pass) in progress begins nothing more, and may end within the same time.
-    /// Drop or await the future of a pass first: if nothing polls it, `stop` waits for all of that time.
+    /// seconds more. A [pass](Self::pass) in progress begins nothing more, and has the same time `within` to
+    /// end. Drop or await the future of a pass first: if nothing polls it, `stop` waits for all of `within`.
     ///
     /// **The engines stay drained for good,** so a second service on one of them would run no job, and
     /// respond with 503. Give it a new engine.

@@ -21,7 +21,7 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(5);
 #[derive(Default)]
 pub(super) struct Backoff {
     failures: HashMap<Name, Failure>,
-    /// The whole lane waits so long, after it has given up a list without a success.
+    /// The whole lane waits so long, after it has skipped the rest of a list without a success.
     pub(super) rests_until: Option<Instant>,
 }
 

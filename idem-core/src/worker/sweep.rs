@@ -17,7 +17,8 @@ impl Worker {
     /// Use it with a long [`Policy::retention`](crate::Policy::retention), to remember keys for longer than
     /// their responses. A later retry gets [`StoredResponse::expired`](crate::StoredResponse::expired), and
     /// runs nothing. A key under which nothing was done becomes free. The time applies to all records of the
-    /// store. A dead job whose record was dropped [cannot be retried](crate::outbox::Relay) under its key.
+    /// store. If a job's message is a dead letter and this setting has emptied its record, the job
+    /// [cannot be retried](crate::outbox::Relay) under its key.
     #[must_use]
     #[doc(alias = "keep_responses")]
     pub fn keep_answers(mut self, span: Duration) -> Self {

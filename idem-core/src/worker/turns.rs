@@ -1,8 +1,8 @@
 //! The order in which a lane tries its operations.
 //!
-//! A lane gives up its list after a few failures, so in a long list the order decides how long an operation
-//! waits. Three queues take turns. None has a fixed priority, because any of them may be full of operations
-//! that fail. An operation may stand in several queues, and is tried once.
+//! A lane skips the rest of its list after a few failures, so in a long list the order decides how long an
+//! operation waits. Three queues take turns. None has a fixed priority, because any of them may be full of
+//! operations that fail. An operation may stand in several queues, and is tried once.
 
 use std::{cmp::Reverse, collections::VecDeque, time::Duration};
 

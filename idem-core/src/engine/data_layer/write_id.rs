@@ -32,8 +32,9 @@ const MAX_ID: usize = 255;
 /// }
 /// ```
 ///
-/// Neither does one id in two transactions. Give each transaction a `write_once` of its own. A repository that
-/// retries its own transaction has to return the error instead, and the client's retry repeats the write.
+/// Code that uses one id in two transactions does not compile either. Give each transaction a `write_once` of
+/// its own. A repository that retries its own transaction has to return the error instead, and the client's
+/// retry repeats the write.
 ///
 /// ```compile_fail,E0382
 /// # mod idem { pub use idem_core::*; }

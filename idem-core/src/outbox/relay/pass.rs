@@ -28,9 +28,11 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Relay {
     /// Publishes events and runs jobs until no message is due, or until the pass has claimed a thousand
-    /// batches. The pass may miss a message that others free or commit late while it runs. It tries the
-    /// paused topics, and leaves the jobs for which no permit is free. It returns when all results are
-    /// recorded.
+    /// batches. It returns when all results are recorded.
+    ///
+    /// The pass also tries the topics that the relay has paused after failures. It leaves the jobs for which
+    /// no permit is free. It may miss a message that is committed late, or that another process frees while
+    /// the pass runs, as by publishing the previous message of its order key.
     ///
     /// A pass can also end early after ten failed batches of events with no success between them.
     ///
