@@ -1,7 +1,8 @@
 //! Crash tests for your handlers.
 //!
-//! [`crash_test`] runs your test once to find the points of a request: the claim, each start record, call, result
-//! and step, each commit of the handler's own, and the commit of the response. Then it runs the test again for each fault at each point.
+//! [`crash_test`] runs your test once to find the points of a request: the claim, each start record, call,
+//! result and step, each commit of the handler's own, and the commit of the response. Then it runs the test
+//! again for each fault at each point. Each run of the test is a *trial*.
 //!
 //! ```
 //! # mod idem { pub use {idem_core::*, idem_conformance::testing}; }
@@ -118,9 +119,10 @@ const WITHOUT_FAILED_WRITES: &str =
 /// * the request never reaches [`Trial::engine`];
 /// * no retry can finish the operation, or a replay differs from the response;
 /// * a [`Provider`] does something twice, gets two inputs under one key, or gets the client's own key;
-/// * the handler goes on while a call is open, or a closure returns a value after its reply was lost;
-/// * the trial's worker lacks the route of the stored request, or it has a handler that stores none and the
-///   request is not stored;
+/// * the handler goes on while the outcome of a call is unknown, or an effect's closure returns a value after
+///   the provider's reply was lost;
+/// * the trial's worker lacks the route of the stored request;
+/// * the request is not stored, and the trial's worker has a handler that does not store its requests;
 /// * a service makes one of the mistakes that [`Trial::start`] names.
 ///
 /// # Cancel safety

@@ -15,12 +15,12 @@ impl Idempotency {
     /// Adds the header of the key and the library's responses to one operation of an OpenAPI 3.0 or 3.1
     /// document. The document is JSON, so it may come from any generator or from a file.
     ///
-    /// They refer to components, which are added too: the parameter `IdempotencyKey`
+    /// The additions refer to components, which are added too: the parameter `IdempotencyKey`
     /// (`OptionalIdempotencyKey` unless the header is [`required`](Self::required)), the schema
     /// `IdempotencyProblem`, the headers `IdempotentReplayed` and `IdempotencyRetryAfter`, and responses such
-    /// as `Idempotency409`. What the document says already stays. For a resumable handler, call it on
-    /// `idem.required()`, or on `idem.optional()` if the route also serves requests
-    /// [without a key](crate::Resumable::without_key).
+    /// as `Idempotency409`. Nothing that the document already has is replaced. For a resumable handler, call
+    /// this method on `idem.required()`, or on `idem.optional()` if the route also serves requests [without a
+    /// key](crate::Resumable::without_key).
     ///
     /// # Errors
     /// [`Invalid`] if the document has no such operation. It is then unchanged.

@@ -217,12 +217,13 @@ impl Problem {
     /// let challenge = Problem::new(StatusCode::UNAUTHORIZED, "Confirm with your code").leave_key_free();
     /// ```
     ///
-    /// Use it for a check that comes before all effects and steps; recorded values do not count. Later it
-    /// changes nothing, not even inside the first step, and the problem is final like any 4xx. If a step
-    /// finds something only busy, return a 503, after which the client retries with the same key.
+    /// Use it for a check that comes before all effects and steps; recorded values do not count. Once an
+    /// effect or a step has begun, even inside the first step, this method changes nothing, and the problem
+    /// is final like any 4xx. So if a step finds a temporary obstacle, such as an order that is busy, return
+    /// a 503, after which the client retries with the same key.
     ///
-    /// If an earlier attempt got a 5xx, the key stays bound to its request. In a handler that runs at most
-    /// once, this method is your promise that nothing was done.
+    /// If an earlier attempt got a 5xx, the key stays bound to that attempt's request, so a corrected request
+    /// gets 422. In a handler that runs at most once, this method is your promise that nothing was done.
     #[must_use]
     pub fn leave_key_free(self) -> Self {
         Self { frees_key: true, ..self }

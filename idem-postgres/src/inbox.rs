@@ -60,15 +60,16 @@ use crate::{
 /// # How long
 ///
 /// A marker is kept for [`Settings::inbox_retention`] after the first delivery, by default 35 days, and then
-/// until the next sweep. It counts until it is deleted. After that the event is new again. So the retention
-/// must be longer than the time in which the broker, or an operator who replays a stream, may deliver an
-/// event again ([`Settings::redelivery_horizon`]). [`PostgresStore::check`](crate::PostgresStore::check)
-/// warns if it is not. The duplicate windows of brokers last only minutes, so they do not replace an inbox.
+/// until the next sweep. Until the sweep has deleted the marker, the inbox recognises the event. After that
+/// the event is new again. So the retention must be longer than the time in which the broker, or an operator
+/// who replays a stream, may deliver an event again ([`Settings::redelivery_horizon`]).
+/// [`PostgresStore::check`](crate::PostgresStore::check) warns if it is not. The duplicate windows of brokers
+/// last only minutes, so they do not replace an inbox.
 ///
 /// # Order
 ///
 /// An inbox recognises duplicates, not old events. If the order matters, store the event's version in the row
-/// that it changes, and ignore events with an older version. Commit their markers too:
+/// that it changes, and ignore events with an older version. Commit the markers of the ignored events too:
 ///
 /// ```no_run
 /// # use sqlx::{Postgres, Transaction};
@@ -128,9 +129,12 @@ impl Inbox {
     /// * `Unavailable`, for every temporary failure: the transaction can no longer be committed, and nothing
     ///   of it was done, so have the event delivered again.
     ///
-    /// A wait that takes too long is such a failure. Above READ COMMITTED, so is a delivery that was
-    /// committed after this transaction began (40001). With a synchronous standby, so is a duplicate whose
-    /// marker the standby has not confirmed.
+    /// You also get `Unavailable` in these cases:
+    ///
+    /// * The wait for another transaction takes too long.
+    /// * Your transaction is above READ COMMITTED, and another delivery of the event was committed after it
+    ///   began (SQLSTATE 40001).
+    /// * The event is a duplicate, and a synchronous standby has not confirmed its marker.
     ///
     /// # Cancel safety
     /// A dropped call may have marked the event in the transaction. Roll it back.

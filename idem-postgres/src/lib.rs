@@ -6,9 +6,10 @@
 //! Under load, many calls share one statement. The store supports Postgres 14 to 18, and tables that Citus
 //! has [distributed](PostgresStore::distribute).
 //!
-//! The store keeps two connections of your pool for itself, or one if the pool has two or three, and takes
-//! more while calls wait for longer than 100 ms. Beside a pool of one connection it opens another one. Behind
-//! a pooler it keeps up to half of your pool, because calls cannot share a statement there.
+//! The store keeps two connections of your pool for itself, or one if the pool has two or three. It takes
+//! more while its calls wait for longer than 100 ms. If your pool has only one connection, the store opens
+//! another outside the pool. Behind a pooler such as `PgBouncer`, the store keeps up to half of your pool,
+//! because calls cannot share a statement there.
 //!
 //! Use [`PostgresStore::begin`] for the transaction that ends an operation, and [`PostgresStore::step`] for
 //! one in its middle. Both lock the operation's record and commit your rows together with it. Messages to

@@ -21,8 +21,11 @@ ON CONFLICT DO NOTHING RETURNING event";
 /// Remembers which events each consumer has processed. Get one from [`SqliteStore::inbox`].
 ///
 /// Call [`once`](Self::once) first in the transaction that commits the event's rows, and acknowledge the
-/// event after the commit. Use the id that the producer gave the event, and no number of the broker. A marker
-/// is kept for [`Settings::inbox_retention`](crate::Settings::inbox_retention), and until the next sweep.
+/// event after the commit.
+///
+/// Use the id that the producer gave the event, and no number of the broker, such as an offset. The inbox
+/// keeps a *marker* for each processed event for
+/// [`Settings::inbox_retention`](crate::Settings::inbox_retention), and then until the next sweep.
 ///
 /// ```no_run
 /// # mod idem { pub use {idem_core::*, idem_sqlite::SqliteStore}; }

@@ -171,8 +171,9 @@ impl SqliteStore {
     /// statement on the pool is committed by itself, so the run after a crash would write its row again.
     ///
     /// A task that has the write lock gets a pool of its own from this call, so that its reads never queue
-    /// behind writers that wait for it. A clone that was made before is the shared pool. Do not write through
-    /// either while you hold a transaction: the write would wait for that transaction, and fail.
+    /// behind writers that wait for that lock. A clone of the pool that you have made earlier is still the
+    /// shared pool. Do not write through either pool while you hold a transaction: the write would wait for
+    /// that transaction, and fail.
     ///
     /// # Schema changes
     ///
@@ -223,7 +224,7 @@ impl SqliteStore {
     /// ```
     ///
     /// # Errors
-    /// * `Unknown`: the transaction may be committed. Do not acknowledge its event.
+    /// * `Unknown`: the transaction may be committed. If it processes an event, do not acknowledge the event.
     /// * `Unavailable`: the disk is full.
     /// * `Invalid`: the transaction has ended, or a savepoint is still open.
     ///

@@ -10,10 +10,13 @@ use super::{
 
 /// A fake of a payment provider or another system. [`Trial::provider`](super::Trial::provider) creates one.
 ///
-/// Call it where your code would call the real one. By default it recognises a repeated key. The test fails if
-/// a key comes again with another input, or if an input is carried out again that the trial without a fault
-/// did not repeat. It also fails if the closure of a keyed or at-most-once effect returns a value after a lost
-/// reply, without having learnt the outcome from a lookup, a void or an answered repeat. Clones share the ledger.
+/// Call it where your code would call the real one. By default it recognises a repeated key. Clones share the
+/// *ledger*, which lists the calls that were carried out. The test fails in each of these cases:
+///
+/// * A key comes again with another input.
+/// * An input is carried out again, although the trial without a fault did not repeat it.
+/// * The provider's reply is lost, and the closure of a keyed or at-most-once effect still returns a value,
+///   without having learnt the outcome from a lookup, a void or an answered repeat.
 ///
 /// [`call`](Self::call) returns an id or a [`ProviderError`], which you map to your client's errors.
 ///
@@ -152,8 +155,8 @@ impl Provider {
     /// first id and adds nothing.
     ///
     /// # Errors
-    /// `Refused` and `TimedOut` in one trial each. `Refused` also for a known key with another input. The
-    /// errors of its [quirk](Quirk).
+    /// The test injects `Refused` in one trial, and `TimedOut` in another. The call also returns `Refused`
+    /// for a known key with another input, and the errors of the provider's [quirk](Quirk).
     ///
     /// # Cancel safety
     /// A dropped call may be in the ledger.
@@ -192,7 +195,8 @@ impl Provider {
     /// follows, even if the void has not arrived.
     ///
     /// # Errors
-    /// `Refused` and `TimedOut` in one trial each, if the trial without a fault sends the void too.
+    /// The test injects `Refused` in one trial, and `TimedOut` in another, if the trial without a fault sends
+    /// the void too.
     ///
     /// # Cancel safety
     /// A dropped void may have arrived.

@@ -121,9 +121,11 @@ impl<H: Harness> Trial<H> {
         }
     }
 
-    /// Lets this worker reconcile operations in doubt, and adds trials in which it comes before the client's retry.
+    /// Lets this worker reconcile operations in doubt, and adds trials in which the worker runs before the
+    /// client's retry.
     ///
-    /// Call it once, before the request is finished. The worker runs without its grace and without its tasks.
+    /// Call this method once, before the request is finished. The trial sets the worker's `grace` to zero,
+    /// and does not run the tasks that you have added with `Worker::with`.
     pub fn worker(&self, worker: Worker) {
         if self.stage.read(|state| state.has_ended || state.seen.has_worker) {
             self.stage.fail("a trial takes one worker, before `send` or `run`; a service has one");

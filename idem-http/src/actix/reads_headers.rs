@@ -5,9 +5,10 @@ use actix_web::FromRequest;
 use super::{OperationHandler, ReadsHeaders, Resumable, arguments::KnownArguments};
 
 impl<H: OperationHandler<Args> + Send + Sync, Args: FromRequest + 'static> Resumable<H, Args> {
-    /// Names the headers that the handler reads, so that they are stored, as
-    /// [the method for axum](crate::Resumable::reads_headers) does. A worker takes a handler only after this
-    /// call, unless each argument is [`FromStoredRequest`](crate::FromStoredRequest).
+    /// Names the headers that the handler reads, so that they are stored, as [the method for
+    /// axum](crate::Resumable::reads_headers) does. You have to call this method before you give the handler
+    /// to a worker, unless each of the handler's arguments is
+    /// [`FromStoredRequest`](crate::FromStoredRequest).
     ///
     /// # Panics
     /// For `Host`, a credential or a name like a secret, since those are never stored.

@@ -37,8 +37,9 @@ pub struct OperationSlot(Slot);
 impl OperationSlot {
     /// Takes the operation. Call it first in the handler.
     ///
-    /// This tells the layer that the handler has started. Until then a response counts as an extractor's,
-    /// which cannot end an operation that has begun effects.
+    /// This tells the layer that the handler has started. Until this call, the layer assumes that any
+    /// response comes from an extractor that has rejected the request. Such a response cannot end an
+    /// operation in which an earlier run has begun effects.
     ///
     /// # Errors
     /// [`Rejection::MissingKey`] if the request has no key. [`Rejection::Misconfigured`] if the layer is not

@@ -7,16 +7,17 @@ use super::{
 };
 
 impl<H: OperationHandler<T, S>, T: 'static, S: Send + Sync + 'static> Resumable<H, T, S> {
-    /// Names the headers that the handler reads, beside those that are
-    /// [always stored](crate::Idempotency::store_requests). They are stored, so that the worker's run gets them
-    /// too. **A name that you forget is missing only for the worker.** Call it after the wrapper's other
-    /// methods.
+    /// Names the headers that the handler reads, beside those that are [always
+    /// stored](crate::Idempotency::store_requests). They are stored, so that the worker's run gets them too.
+    /// **If you forget a header, clients' requests still have it, and only the worker's run lacks it.** Call
+    /// this method after the wrapper's other methods.
     ///
-    /// A worker takes a handler only after this call, unless each argument is
-    /// [`FromStoredRequest`](crate::FromStoredRequest).
+    /// You have to call this method before you give the handler to a worker, unless each of the handler's
+    /// arguments is [`FromStoredRequest`](crate::FromStoredRequest).
     ///
-    /// A request gets 500 if the handler takes an `Extension` that the worker would lack.
-    /// idem does not see what you read from the whole request, so check those extensions with a crash test.
+    /// A request gets 500 if the handler takes an `Extension` that the worker would lack. If the handler
+    /// takes the whole request instead, idem cannot see which extensions it reads, so check those with a
+    /// crash test.
     ///
     /// ```
     /// # mod idem { pub use {idem_core::*, idem_http::Idempotency}; }
@@ -52,9 +53,9 @@ impl<H: OperationHandler<T, S>, T: 'static, S: Send + Sync + 'static> Resumable<
     /// Like [`reads_headers`](Self::reads_headers), for a handler with an extractor that idem does not know. idem
     /// then checks none of the handler's extensions, so check the route with a crash test.
     ///
-    /// **An extractor that reads credentials refuses the worker, and the charge stays unbooked.** Call such an
-    /// extractor in a middleware, and pass the member's id on with
-    /// [`store_extension`](crate::Idempotency::store_extension).
+    /// **The worker's request has no credentials. An extractor that reads them therefore rejects that
+    /// request, and the charge stays unbooked.** Call such an extractor in a middleware, and pass the id of
+    /// the signed-in user on with [`store_extension`](crate::Idempotency::store_extension).
     ///
     /// # Panics
     /// As for `reads_headers`.

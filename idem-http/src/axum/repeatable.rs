@@ -38,17 +38,21 @@ impl Idempotency {
     /// * A redirect is not kept, and neither is a success that has extensions or `Cache-Control: no-store`, is too
     ///   large, or whose body is not complete when the handler returns. Another request with the key gets 422, and
     ///   the key cannot be cancelled. Its status is `needs_retry`, but no operator's list counts it as that.
-    /// * A crash, a panic or a 408, 425, 429 or 5xx response binds the key in the same way.
+    /// * After a crash, a panic or a 408, 425, 429 or 5xx response, the key stays bound to its request in the
+    ///   same way.
     /// * A 308 or any other 4xx of the first run says that nothing was done, and leaves the key free. If that is not
     ///   true of a status, name it in [`unfinished_if`](Self::unfinished_if).
     ///
-    /// The handler runs in the request's task, and is dropped with it, as it is without this wrapper. That
-    /// counts like a 5xx. Once the handler has returned, its caller gets its response, even if the store fails.
+    /// The handler runs in the request's task. If the request's future is dropped, as by a timeout layer, the
+    /// handler stops, as it does without this wrapper. That run counts like one that has returned a 5xx. Once
+    /// the handler has returned, its caller gets its response, even if the store fails.
     ///
     /// No request is stored, and no worker runs the handler, so give the result to your router and not to a
     /// `Service`. **A request that is never retried can stay paid and unbooked.** Start a service all the
-    /// same, since its worker lets the keys expire. The lease is five seconds, unless the
-    /// [policy](Self::policy) sets one. [`doubt_unseen`](Self::doubt_unseen) does not apply.
+    /// same, since its worker lets the keys expire.
+    ///
+    /// The lease, for which a crashed run keeps its key, is five seconds, unless the [policy](Self::policy)
+    /// sets another. [`doubt_unseen`](Self::doubt_unseen) does not apply.
     ///
     /// A request without a key gets 400 if a key is [`required`](Self::required). If keys are
     /// [`optional`](Self::optional), it runs without protection.
@@ -69,17 +73,19 @@ impl Idempotency {
     ///
     /// # After a failed run
     ///
-    /// One waiting duplicate runs next, and others can get 503. A crash delays the retry until the lease has ended.
-    /// No retry ever waits for an operator. If none comes, the service logs one warning about a minute later, and
-    /// the key expires like any other.
+    /// If duplicates were waiting for the failed run, one of them runs next, and others can get 503. A crash
+    /// delays the retry until the lease has ended. No retry ever waits for an operator. If no retry comes,
+    /// the service logs one warning about a minute later, and the key expires like any other.
     ///
     /// # Extractors and layers
     ///
     /// The handler's extractors also run before a replay. If one of them rejects the request, as with 403 for
-    /// a user who has lost a permission, the client gets that response instead of the replay. A layer inside
-    /// the wrapper, as in `idem.repeatable(pay.layer(timeout))`, does not run then. So check permissions and
-    /// decompress requests outside. An extractor of such a handler may lack the extension that the layer
-    /// adds, so its 500 or its panic does not prevent the replay.
+    /// a user who has lost a permission, the client gets that response instead of the replay.
+    ///
+    /// A layer inside the wrapper, as in `idem.repeatable(pay.layer(timeout))`, does not run before a replay.
+    /// So check permissions and decompress requests outside the wrapper. An extractor of such a handler may
+    /// then lack an extension that the inner layer adds, so the extractor's 500 or panic does not prevent the
+    /// replay.
     ///
     /// # If you change a route's wrapper
     ///
@@ -99,10 +105,10 @@ impl Idempotency {
     ///
     /// # If a request is listed as abandoned
     ///
-    /// That can happen if the process dies just after its claim. Postgres and SQLite usually mark a record as
-    /// repeatable with the claim itself. Other stores, and a claim that replaces an expired record, need a
-    /// second write for that. If the process dies and that write is lost, the record counts as abandoned
-    /// until a retry comes or its retention is over.
+    /// A request to a repeatable handler can be listed as abandoned if the process dies just after it has
+    /// claimed the key. Postgres and SQLite usually mark a record as repeatable with the claim itself. Other
+    /// stores, and a claim that replaces an expired record, need a second write for that. If the process dies
+    /// and that write is lost, the record counts as abandoned until a retry comes or its retention is over.
     pub fn repeatable<H, T, S>(&self, handler: H) -> impl Handler<(), S> + use<H, T, S>
     where
         H: Handler<T, S>,

@@ -12,8 +12,8 @@ use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use idem_core::BoxError;
 
-/// A response body. It has the bytes of the record, or the body of the inner service with the part that was
-/// already read.
+/// A response body. It has either the bytes of a stored response, or the body of the inner service, including
+/// any part of that body which idem has already read.
 ///
 /// If the inner body broke off with an error, this body gives the same bytes and then the error. So the
 /// server aborts the connection, and no client takes the part for the whole.

@@ -43,8 +43,8 @@ impl Idempotency {
     ///
     /// A stored body that is not UTF-8 is in `body_base64` instead of `body`.
     ///
-    /// When its retention has passed, a key is first `expired` and later `unknown`, and a request with that key
-    /// starts a new operation.
+    /// When the retention of a key's record has passed, the key's state is first `expired` and later
+    /// `unknown`, and a request with that key starts a new operation.
     ///
     /// If your service does not [store its requests](Self::store_requests), a client that keeps getting
     /// `running` has to retry, even without `needs_retry`.

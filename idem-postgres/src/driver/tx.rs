@@ -23,7 +23,8 @@ use crate::{
 
 /// A transaction of your driver, with the store's outbox and inbox. It dereferences to your [`Transaction`].
 ///
-/// After one of its calls was dropped, or its statement has failed, it can only be rolled back.
+/// If you drop the future of one of its methods, or if a method's statement fails, the transaction can only
+/// be rolled back.
 #[must_use = "a dropped transaction is rolled back"]
 pub struct Tx<T: Transaction> {
     pub(super) other_driver: OtherDriverTx<T>,
@@ -41,8 +42,9 @@ struct Marked {
 impl PostgresStore {
     /// Begins a transaction of another driver without an operation, such as a consumer's.
     ///
-    /// `begin` gets four times [`Settings::call_timeout`](crate::Settings::call_timeout), so let it take the
-    /// connection from your pool too. Any isolation level is allowed.
+    /// The argument `begin` is the future that opens the transaction, and may take four times
+    /// [`Settings::call_timeout`](crate::Settings::call_timeout). Let the future also take the connection
+    /// from your pool, so that this limit covers the wait for it. Any isolation level is allowed.
     ///
     /// # Errors
     /// `Invalid` if the transaction is in another database than the store. `Unavailable` if it is on another
@@ -132,8 +134,9 @@ impl<T: Transaction> Tx<T> {
     /// Commits, with the checks of [`PostgresStore::commit`].
     ///
     /// # Errors
-    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error
-    /// this call has committed nothing. `Invalid` if other code has ended the transaction.
+    /// `Unknown` if the transaction may be committed: if it processes an event, do not acknowledge the event.
+    /// After any other error this call has committed nothing. `Invalid` if other code has ended the
+    /// transaction.
     ///
     /// # Cancel safety
     /// A dropped call may have committed.

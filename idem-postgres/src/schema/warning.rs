@@ -38,9 +38,9 @@ pub enum Warning {
     /// This role cannot use the table with the suffix `_part`, which long journals need. Grant it `SELECT`,
     /// `INSERT` and `DELETE` there, without row level security.
     PartsDenied,
-    /// This role cannot delete from the table with the suffix `_action`, so an erase fails or leaves rows there, and
-    /// `keep_decisions` leaves old actions. If it does either, grant it `SELECT` and `DELETE` there, without row
-    /// level security.
+    /// This role cannot delete from the table with the suffix `_action`, so an erase fails or leaves rows
+    /// there, and `keep_decisions` leaves old actions. If you erase records or use `keep_decisions` with this
+    /// role, grant it `SELECT` and `DELETE` there, without row level security.
     ActionsDenied,
     /// A consumer of logical changes counts as a synchronous standby, so a failover can lose keys. Name only
     /// physical standbys in `synchronous_standby_names`.

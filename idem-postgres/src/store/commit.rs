@@ -26,16 +26,16 @@ impl PostgresStore {
     /// ```
     ///
     /// sqlx's own `commit` also succeeds if an earlier error has rolled the transaction back, or if the wait
-    /// for a synchronous standby was cancelled. This one does not, and it overrides
+    /// for a synchronous standby was cancelled. This method fails in both cases, and it overrides
     /// `synchronous_commit = off`. It costs one more round trip, and two with such a standby. If this task
     /// has added a job, it wakes the store's relays.
     ///
     /// # Errors
-    /// * `Unknown`: the transaction may be committed. Do not acknowledge its event.
+    /// * `Unknown`: the transaction may be committed. If it processes an event, do not acknowledge the event.
     /// * `Invalid`: a savepoint is still open.
     ///
-    /// After any error but `Unknown`, the transaction is rolled back. Statements that you sent after its end
-    /// stay committed.
+    /// After any error but `Unknown`, the transaction is rolled back. But if it had ended before this call,
+    /// the statements that you have sent since then were committed alone, and stay committed.
     ///
     /// # Cancel safety
     /// A dropped call may have committed.

@@ -92,9 +92,9 @@ impl<H: Harness> Trial<H> {
     /// # Ok(()) }
     /// ```
     ///
-    /// The jobs run one at a time and without faults, in the order of their times. What
-    /// they queue waits for the next call, so each call runs one period of a schedule. No clock moves: if a
-    /// job takes its successor's time from a row of yours, move that time into the past first.
+    /// The jobs run one at a time and without faults, in the order of their times. A job that one of them
+    /// queues waits for the next call, so each call runs one period of a schedule. No clock moves: if a job
+    /// takes its successor's time from a row of yours, move that time into the past first.
     ///
     /// # Panics
     /// Ends the trial if a job fails, or for the mistakes that [`start`](Self::start) names.

@@ -39,8 +39,8 @@ pub struct DriverError {
 }
 
 impl DriverError {
-    /// Takes the driver's error, and the SQLSTATE if the server has sent one. Without it, the failure counts
-    /// as temporary.
+    /// Takes the driver's error, and the SQLSTATE if the server has sent one. Without an SQLSTATE, the
+    /// failure counts as temporary.
     ///
     /// Only the first line of the message is kept, since the server's details may quote keys and responses.
     pub fn new(error: impl fmt::Display, sqlstate: Option<&str>) -> Self {
