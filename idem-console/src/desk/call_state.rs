@@ -34,7 +34,7 @@ impl CallState {
             Self::Done => "done",
             Self::Found => "done, by a finding",
             Self::GivenUp => "given up, not done",
-            Self::Voided => "given up for a void",
+            Self::Voided => "voided",
             Self::VoidOwed => "may have happened, void not confirmed",
             Self::ResultMissing => "done, result missing",
             Self::Open => "may have happened",

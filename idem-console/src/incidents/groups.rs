@@ -9,6 +9,7 @@ use std::{
 use idem_core::{
     admin::{Stuck, copy::StoredMessage},
     error::StoreErrorKind,
+    store::__private::SEALED,
 };
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
@@ -94,7 +95,7 @@ impl Groups {
         self.names.insert(stuck.id.name());
         let mut work = Work { operation: Some(stuck.operation), ..Work::of(1, now - stuck.stuck_for) };
         let Some(case) = case else {
-            let route = stuck.route.as_deref().map(|route| route.trim_prefix("idem:sealed "));
+            let route = stuck.route.as_deref().map(|route| route.trim_prefix(SEALED));
             self.add(state, route.map(route_words), reason, work);
             return;
         };

@@ -36,7 +36,7 @@ impl LongRuns {
         Self { requests, jobs, coverage }
     }
 
-    /// A job may well take long, but a request's client has given up by now.
+    /// A job may well take long, but a request's client has left by now.
     pub(super) fn has_requests(&self) -> bool {
         self.requests.count > 0
     }

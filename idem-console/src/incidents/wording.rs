@@ -39,7 +39,7 @@ impl Incident {
             (Trouble::Blocked, _) => by_count("operation cannot finish", "operations cannot finish"),
             (Trouble::Abandoned, _) => by_count("operation has failed", "operations have failed"),
             (Trouble::Dead, _) if self.subject.is_none() => {
-                by_count("message is given up", "messages are given up")
+                by_count("message is tried no more", "messages are tried no more")
             }
             (Trouble::Dead, true) => by_count("job will not run", "jobs will not run"),
             (Trouble::Dead, false) => by_count("event will not be published", "events will not be published"),

@@ -1,6 +1,8 @@
-//! Reads a stored HTTP request, in the format of idem-http's `stored/captured.rs`.
+//! Shows a stored HTTP request as lines of text.
 
 use std::fmt;
+
+use idem_core::store::__private::HttpParts;
 
 use crate::CaseFile;
 
@@ -11,30 +13,15 @@ pub struct RequestLines(pub Vec<String>);
 impl RequestLines {
     /// Returns `None` for the input of a job, for a sealed request, and for any other encoding.
     pub(super) fn of(case: &CaseFile) -> Option<Self> {
-        let (version, mut rest) = case.record.request.as_ref()?.data().split_first()?;
-        let extension = match version {
-            1 => None,
-            2 => Some(format!("stored extension: {}", take_text(&mut rest)?)),
-            _ => return None,
-        };
-        let mut lines = vec![format!("{} {}", take_text(&mut rest)?, take_text(&mut rest)?)];
-        lines.extend(extension);
-        for _ in 0..take_number(&mut rest)? {
-            lines.push(format!("{}: {}", take_text(&mut rest)?, take_text(&mut rest)?));
+        let parts = HttpParts::decode(case.record.request.as_ref()?.data()).ok()?;
+        let mut lines = vec![format!("{} {}", one_line(parts.method), one_line(parts.uri))];
+        lines.extend(parts.extension.map(|json| format!("stored extension: {}", one_line(json))));
+        for (name, value) in parts.headers {
+            lines.push(format!("{}: {}", one_line(name), one_line(value)));
         }
-        lines.extend((!rest.is_empty()).then(|| format!("body: {}", one_line(rest))));
+        lines.extend((!parts.body.is_empty()).then(|| format!("body: {}", one_line(parts.body))));
         Some(Self(lines))
     }
-}
-
-fn take_number(rest: &mut &[u8]) -> Option<usize> {
-    let bytes = rest.split_off(..4)?.try_into().ok()?;
-    u32::from_be_bytes(bytes).try_into().ok()
-}
-
-fn take_text(rest: &mut &[u8]) -> Option<String> {
-    let length = take_number(rest)?;
-    rest.split_off(..length).map(one_line)
 }
 
 fn one_line(bytes: &[u8]) -> String {

@@ -10,7 +10,8 @@ const BLOCKED: &str = "idem:blocked ";
 const STOPPED: &str = "idem:stopped ";
 const SETTLED: &str = "settled";
 const REPEATABLE: &str = "idem:repeatable";
-const ANSWERED: &str = "idem:answered";
+/// The stored name of [`Point::Answered`], for statements that leave such records out.
+pub const ANSWERED: &str = "idem:answered";
 
 /// A name as it is stored. `parse` and `Display` are inverse to each other.
 #[derive(Clone, Debug, PartialEq, Eq)]

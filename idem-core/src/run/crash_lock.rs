@@ -38,7 +38,7 @@ impl CrashLock {
         Self { mutex, max_wait: WAIT.min(attempt_timeout / 2), has_timed_out: AtomicBool::new(false) }
     }
 
-    /// Returns whether the run has given up its wait for the lock, so that its work has not started.
+    /// Returns whether the run has ended its wait for the lock, so that its work has not started.
     pub(crate) fn has_timed_out(&self) -> bool {
         self.has_timed_out.load(Ordering::Relaxed)
     }

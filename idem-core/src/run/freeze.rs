@@ -118,7 +118,7 @@ impl Run {
         .await
     }
 
-    /// Renews the lease of a call after a freeze, since the heartbeat may have given up.
+    /// Renews the lease of a call after a freeze, since the heartbeat may have stopped.
     /// Returns only if the store refuses. A silent store does not stop the call, as for any slow call.
     async fn keep_renewing(self: Arc<Self>, renewed: Moment) -> Error {
         let span = self.policy().lease_span();
@@ -134,7 +134,7 @@ impl Run {
         }
     }
 
-    /// Renews the lease in the store, also if the heartbeat has given it up. Returns when the renewal was
+    /// Renews the lease in the store, also if the heartbeat has stopped. Returns when the renewal was
     /// sent.
     async fn renew_after_freeze(self: Arc<Self>, within: Duration) -> Result<Moment, Error> {
         let span = self.policy().lease_span();

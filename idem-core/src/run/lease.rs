@@ -66,7 +66,7 @@ fn end(span: Duration, sent: Instant) -> Instant {
 }
 
 impl Run {
-    /// Renews a claim that has spent half of its lease in a queue. If the run gave up, the client's retry
+    /// Renews a claim that has spent half of its lease in a queue. If the run ended instead, the client's retry
     /// would join the same queue, and a backlog would never shrink. The store refuses the renewal if another
     /// owner has come in between.
     pub(crate) async fn renew_late_claim(&self) {

@@ -66,7 +66,7 @@ impl Run {
         }
     }
 
-    /// Gives up a call whose start record was not committed, or was committed too late. `first` says that
+    /// Drops a call whose start record was not committed, or was committed too late. `first` says that
     /// this call would have opened the effect. Returns the error for the work.
     async fn abandon_call(&self, progress: &mut Progress, name: &str, first: bool, error: Error) -> Error {
         if first {

@@ -29,7 +29,7 @@ pub(crate) enum Stall {
 }
 
 impl Progress {
-    /// Returns whether the run has to wait for the store: giving up would leave work unbooked, or leave a
+    /// Returns whether the run has to wait for the store: ending the run would leave work unbooked, or leave a
     /// call in doubt that was never made.
     pub(crate) fn must_commit(&self) -> bool {
         if self.is_ending { self.journal.reached() } else { self.journal.reached_by_calls() }.must_finish()

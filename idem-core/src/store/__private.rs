@@ -9,7 +9,7 @@ mod runtime;
 use crate::error::StoreError;
 pub use crate::{
     event::causes,
-    journal::{Hold, Point, PointName},
+    journal::{ANSWERED, Hold, Point, PointName},
     outbox::{
         job_commits::JobCommits,
         watermarks::{DueTimes, Walked, Watermarks},
@@ -18,6 +18,7 @@ pub use crate::{
         store_wait::TransactionWait,
         transaction::{StepTransaction, run_step},
     },
+    store::request::{SEALED, http::HttpParts},
     values::{error_text::ErrorText, url_secrets::without_secrets},
 };
 pub use mounts::check_mount;

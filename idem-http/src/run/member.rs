@@ -18,6 +18,6 @@ pub(super) async fn restore_first(
     extensions: &mut Extensions,
 ) -> Result<(), String> {
     let Some(stored) = operation.first_request().await? else { return Ok(()) };
-    let first = decode(stored.data().clone()).map_err(|error| error.to_string())?;
+    let first = decode(stored.data()).map_err(|error| error.to_string())?;
     first.extensions().get().map_or(Ok(()), |ExtensionJson(json)| (extension.restore)(json, extensions))
 }

@@ -1,5 +1,7 @@
 //! The lists and counts of the console. They use the indexes that the sweep and the claim need anyway.
 
+use idem_core::store::__private::{ANSWERED, SEALED};
+
 use super::{
     Form,
     outbox::FAST_START,
@@ -19,8 +21,8 @@ pub(super) fn matching(from: &str) -> String {
 FROM {from} k
 WHERE k.created_at >= {since} AND (k.created_at, k.operation) < ({before}, $3)
   AND k.status = coalesce($4, k.status) AND k.scope = coalesce($5, k.scope) AND k.fingerprint = coalesce($6, k.fingerprint)
-  AND (NOT $10::bool OR k.recovery_point IS DISTINCT FROM 'idem:answered')
-  AND ($7::text IS NULL OR k.request_route IN ($7, 'idem:sealed ' || $7) OR substr(k.recovery_data, 1, 1) = decode('00', 'hex')
+  AND (NOT $10::bool OR k.recovery_point IS DISTINCT FROM '{ANSWERED}')
+  AND ($7::text IS NULL OR k.request_route IN ($7, '{SEALED}' || $7) OR substr(k.recovery_data, 1, 1) = decode('00', 'hex')
     OR position(convert_to($8, 'UTF8') IN k.recovery_data) > 0)
 ORDER BY k.created_at DESC, k.operation DESC LIMIT $9"
     )

@@ -5,7 +5,10 @@ use std::{ops::Range, time::SystemTime};
 use idem_core::{
     Scope,
     admin::{Counts, Filter, Listing, copy::StoredMessage},
-    store::OperationId,
+    store::{
+        __private::{ANSWERED, SEALED},
+        OperationId,
+    },
 };
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Row as _, SqliteConnection};
@@ -32,11 +35,16 @@ const IN_SCOPE: &str = "(SELECT * FROM idempotency_key WHERE scope = $5 LIMIT -1
 const IN_PROGRESS: &str = "idempotency_key INDEXED BY idempotency_key_lease";
 
 /// The start of a long journal is in another table, so [`Filter::matches`] has to check its route.
-const MATCHES: &str = "
+fn matching(from: &str) -> String {
+    let open = if from == IN_PROGRESS { "ended_at IS NULL AND" } else { "" };
+    format!(
+        "SELECT * FROM {from} WHERE {open}
 created_at >= $1 AND (created_at, operation) < ($2, $3) AND status = coalesce($4, status) AND scope = coalesce($5, scope)
-AND fingerprint = coalesce($6, fingerprint) AND (NOT $10 OR recovery_point IS NOT 'idem:answered')
-AND ($7 IS NULL OR request_route IN ($7, 'idem:sealed ' || $7) OR recovery_offset > 0 OR instr(recovery_data, $8))
-ORDER BY created_at DESC, operation DESC LIMIT $9";
+AND fingerprint = coalesce($6, fingerprint) AND (NOT $10 OR recovery_point IS NOT '{ANSWERED}')
+AND ($7 IS NULL OR request_route IN ($7, '{SEALED}' || $7) OR recovery_offset > 0 OR instr(recovery_data, $8))
+ORDER BY created_at DESC, operation DESC LIMIT $9"
+    )
+}
 
 const WINDOW: &str = "SELECT created_at FROM idempotency_key WHERE created_at >= $1 AND created_at < $2
   ORDER BY created_at DESC LIMIT 1 OFFSET $3";
@@ -65,8 +73,7 @@ impl SqliteStore {
     pub(super) async fn list(&self, filter: &Filter) -> Result<Listing, Failure> {
         let mut snapshot = self.database.read().await?;
         let (from, window) = choose_source(filter, &mut snapshot).await?;
-        let open = if from == IN_PROGRESS { "ended_at IS NULL AND" } else { "" };
-        let rows = sqlx::query(AssertSqlSafe(format!("SELECT * FROM {from} WHERE {open} {MATCHES}")))
+        let rows = sqlx::query(AssertSqlSafe(matching(from)))
             .bind(window.unwrap_or(stored(filter.since)))
             .bind(stored(filter.before.0))
             .bind(&filter.before.1.to_bytes()[..])

@@ -64,7 +64,7 @@ async fn a_call_whose_void_has_failed_is_open_everywhere(it: Incident) {
     is_open_everywhere().await;
 
     let voided = anna.sees(&it.page_of("order-2").await.0).await;
-    assert!(voided.contains("given up for a void") && !voided.contains("may have happened"), "{voided}");
+    assert!(voided.contains("voided") && !voided.contains("may have happened"), "{voided}");
 }
 
 async fn a_call_that_was_given_up_has_no_result_and_says_why(it: Incident) {
