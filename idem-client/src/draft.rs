@@ -97,9 +97,11 @@ impl Draft {
     /// token, because the next attempt would then have another key. Name the environment too if a test system
     /// sends to the same server.
     ///
-    /// You can also pass a key that was sent before this client knew of the operation. But the client counts
-    /// the age of a key from its own first attempt, and the server from the earlier one. Do not pass a key
-    /// that the server may forget while the client still sends it, or the operation could happen again.
+    /// You can also pass a key that another program has sent, such as your earlier client. The client stops
+    /// sending a key before the server forgets it, but counts that time from its own first attempt. Suppose the
+    /// server keeps keys for 30 days, and the other program sent this key 29 days ago. The client would go on
+    /// for 30 more days, and an attempt on its second day could charge again. So give `Host::retention` only the time
+    /// that the key has left when this client first sends it, or look the operation up instead.
     #[must_use]
     pub fn key(self, key: Key) -> Self {
         Self { key: Some(key), ..self }

@@ -234,9 +234,11 @@ impl Stuck {
         }
     }
 
-    /// Returns whether retries cannot finish the operation, although it is not in doubt: its handler made a
-    /// mistake that it would make again, or the third or a later run has failed without a new
-    /// result. [`Notes::failure`] says why. The next request still runs the handler, so a deploy can help.
+    /// Returns whether the operation probably needs a person, although it is not in doubt. Either its handler has
+    /// made a mistake that it would make again, such as skipping a recorded effect, or the third or a later run
+    /// has failed without a new result. [`Notes::failure`] says why.
+    ///
+    /// The next request still runs the handler, so a deploy or the end of an outage can let the operation finish.
     /// A [stopped](Self::is_stopped) operation is blocked too.
     pub fn is_blocked(&self) -> bool {
         !self.in_doubt && self.name().is_some_and(|name| name.hold >= Hold::Blocked)

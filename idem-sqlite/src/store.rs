@@ -233,8 +233,9 @@ impl SqliteStore {
     ///
     /// # If you use savepoints, or recover from errors
     ///
-    /// Do not go on after a timeout around a savepoint, or after an error that rolls back, such as a full
-    /// disk or `RAISE(ROLLBACK)`. The transaction may have ended, so later statements would commit alone.
+    /// Drop the transaction and return an error if a timeout of yours has cancelled a future that uses a
+    /// savepoint. Do the same after an error that rolls back, such as a full disk or `RAISE(ROLLBACK)`. The
+    /// transaction may have ended, so later statements would commit alone.
     pub async fn commit(&self, mut tx: Transaction<'static, Sqlite>) -> Result<(), StoreError> {
         named("commit", async {
             self.database.pools.release(tokio::task::try_id());

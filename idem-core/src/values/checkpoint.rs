@@ -164,9 +164,12 @@ impl RecoveryPoint {
 
     /// Returns the bytes of the data that have become final with this checkpoint; `0..0` for short data.
     ///
-    /// No later checkpoint of the same claim changes a byte before the end of the range. The bytes before
-    /// its start were final in the last checkpoint that the store confirmed. A store that appends the range
-    /// and replaces only the rest writes a long journal in linear time. Others may write the whole data.
+    /// A store may ignore this range, and write the whole data with each checkpoint. For an operation with many
+    /// effects, it is faster to write the final bytes only once:
+    ///
+    /// * The bytes before the range were final in the last checkpoint that the store confirmed, so keep them.
+    /// * Append the bytes in the range to those. No later checkpoint of the same claim changes them.
+    /// * Replace the bytes after the range with each checkpoint.
     pub fn stable(&self) -> Range<usize> {
         self.prefix.as_deref().map_or(0..0, |(prefix, _)| prefix.stable.clone())
     }

@@ -42,8 +42,9 @@ impl PostgresStore {
     ///
     /// # If you use savepoints, or recover from errors
     ///
-    /// Do not go on if the `begin` of a savepoint fails, or after a timeout around a savepoint. sqlx may have
-    /// ended the transaction, so later statements would commit alone, which this call cannot undo.
+    /// Drop the transaction and return an error if the `begin` of a savepoint fails, or if a timeout of yours has
+    /// cancelled a future that uses a savepoint. sqlx may have ended the transaction, so later statements would
+    /// commit alone, which this call cannot undo.
     pub async fn commit(&self, tx: Transaction<'static, Postgres>) -> Result<(), StoreError> {
         let failed = |failure: Failure| failure.into_error("commit");
         let refused = |kind, reason: &'static str| Err(StoreError::new(kind, "commit").because(reason));

@@ -136,7 +136,7 @@ impl Database {
         Ok(self.begin(Opening { begin: SYNCED, counts: false, read: None }).await?.0)
     }
 
-    /// Takes the write lock. A long wait is logged, since the caller may give up before the timeout returns
+    /// Takes the write lock. A long wait is logged, since the caller may stop waiting before the timeout returns
     /// an error.
     async fn begin(&self, opening: Opening<'_>) -> Result<(Write, Vec<SqliteRow>), Failure> {
         let mut locking = pin!(self.take_lock(opening));

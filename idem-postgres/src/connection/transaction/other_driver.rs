@@ -1,6 +1,6 @@
 //! Transactions of other drivers.
 //!
-//! Drivers report a success for a COMMIT that rolled back, released a savepoint, or gave up its wait for a
+//! Drivers report a success for a COMMIT that rolled back, released a savepoint, or ended its wait for a
 //! standby. So the store notes the id of the transaction, and asks for its outcome on a connection of its
 //! own.
 
