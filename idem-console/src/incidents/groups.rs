@@ -1,4 +1,11 @@
-//! Reads the causes of operations and messages within bounds, and adds each to its incident.
+//! Groups stuck operations and failing messages into incidents.
+//!
+//! Suppose a provider is down, and 150 charges get stuck with the same error. The operator needs to see one
+//! problem, and not 150. So the console reads the cause from each record. Work with the same state, the same
+//! route, job or topic, and the same pattern of error forms one *incident*.
+//!
+//! An outage may leave thousands of records, so `READ` and `MESSAGES` limit the reads. Work whose cause was
+//! not read is still counted.
 
 use std::{
     cmp::Reverse,

@@ -1,5 +1,9 @@
-//! Requests that wait for a permit or a response. The duplicates of a request form a group, in which one
-//! member at a time asks the store.
+//! Requests that wait for a permit or a response.
+//!
+//! Suppose a charge is slow, and 50 duplicates of its request arrive and wait for the response. If each of
+//! them polled the store, the store would get the same query 50 times. So the requests of this process with
+//! the same key and the same fingerprints form a *group*. One member at a time asks the store, and shares the
+//! response with the others.
 
 use std::{
     collections::HashMap,

@@ -1,5 +1,9 @@
-//! Runs a repeatable handler in its caller's task, so that it has the task-locals of its middleware, and does not
-//! outlive a middleware that was to commit after it. The run's own task renews the lease, and waits for the result.
+//! Runs a repeatable handler in its caller's task, while other work runs in a task of its own.
+//!
+//! Suppose a middleware opens a transaction, keeps it in a task-local, and commits it after the handler. In
+//! another task, the handler would not find the task-local. And if the client hung up, the handler would go
+//! on without the middleware that was to commit. So the handler stays in its caller's task, and is dropped
+//! with it. The run's own task only renews the lease, waits for the result, and ends the run.
 
 use std::{
     convert::Infallible,

@@ -1,4 +1,12 @@
-//! A claim whose reply was lost: it may be committed, although no work has started.
+//! Cleans up after a claim whose reply was lost.
+//!
+//! The engine claims the key for an at-most-once handler, and sends the handler's start record with the
+//! claim. The store commits both, but no reply arrives within `settle_within`. The caller gets an error, and
+//! the handler never starts. Yet the record says that a card may have been charged, so a retry would find the
+//! key in doubt.
+//!
+//! So `withdraw` repeats the claim in the background, for up to `max_execution`. Once the store confirms the
+//! claim, the start record is withdrawn, and the run ends without any work.
 
 use std::sync::Arc;
 

@@ -1,4 +1,8 @@
 //! The lock under which jobs that have crashed run one at a time.
+//!
+//! Suppose a relay runs ten jobs, and one of them kills the process. If all ten ran together again, all would
+//! die again, and all would reach the limit of crashed runs. So a job whose last run never returned takes
+//! this lock first. The other nine then do not run beside the job that kills the process.
 
 use std::{
     sync::{

@@ -1,8 +1,11 @@
 //! Holds back an at-most-once call after its process was frozen, until the store has renewed the lease.
 //!
-//! During a freeze the lease ends, and a reconciliation may find that nothing was sent. A renewal raises the
-//! version of the record, and a decision raises its token, so the store accepts only the first of the two. A
-//! clock only prompts that question.
+//! Suppose a virtual machine is paused just before it sends a payout. The lease ends, a reconciliation finds
+//! that nothing was sent, and another run pays. Then the machine wakes up, and would pay a second time.
+//!
+//! So a call that was not polled for half a lease waits for a renewal, and is dropped if the renewal fails. A
+//! renewal raises the version of the record, and the reconciliation's decision raises its token, so the store
+//! accepts only the first of the two. The clocks only say when to ask the store.
 
 use std::{
     future::poll_fn,

@@ -1,5 +1,9 @@
-//! Runs on a store that may have lost its last writes, as after an asynchronous failover or a restore. A
-//! missing start record then does not prove that no call was made.
+//! Runs on a store that may have lost its last writes, as after an asynchronous failover or a restore.
+//!
+//! Suppose a run commits a start record and sends a payout. Then the database fails over to a standby that
+//! has the claim, but not the start record. The next run finds no trace of the payout, and would pay again.
+//! So a run that has to assume such a loss puts the at-most-once effect in doubt instead of calling it, and
+//! treats other calls as repeats.
 
 use std::sync::atomic::Ordering;
 

@@ -1,5 +1,9 @@
-//! Waits out an outage of the store once a run has begun an effect, since what was charged has to be booked.
-//! The caller gets a response meanwhile, and the run goes on without it.
+//! Waits out an outage of the store once a run has begun an effect.
+//!
+//! Suppose a card is charged, and the database goes down before the result is committed. Only this run knows
+//! the result, and the charge has to be booked. So the run keeps sending its write, for up to
+//! `max_execution`. The caller does not wait so long: it learns that the outcome is unknown or that the
+//! request is in progress, and the run goes on without it.
 
 use std::{
     convert::Infallible,

@@ -1,4 +1,13 @@
-//! Tests that drop a caller, drop a call that ends an operation, or keep an operation after its run.
+//! Tests that a run ends in one consistent way when its caller or its handler stops waiting.
+//!
+//! Each test runs one case under many orders of its tasks:
+//!
+//! * A client hangs up, so the caller of the engine is dropped. Either nothing has happened, or the run
+//!   completes. With the client's retry, the work runs once.
+//! * A handler calls `complete`, stops waiting for it, and returns 503. The commit goes on, and the client
+//!   gets the committed response instead of the 503.
+//! * A handler moves its `Operation` into another task, and returns 200. Either that task completes the
+//!   operation in time and the client gets its response, or both get an error. The 200 is never stored.
 
 use idem_schedules::{check, select, spawn, task::yield_now};
 

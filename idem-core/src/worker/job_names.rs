@@ -1,4 +1,8 @@
 //! Checks that a name stands for one job.
+//!
+//! Suppose two jobs are both named `payout`, and pay from different accounts. A worker or a relay finds a job
+//! by its name alone, so it might finish a payout from the wrong account. So if it is given two different
+//! jobs with one name, it logs an error and runs neither.
 
 use std::{collections::HashMap, sync::Arc};
 

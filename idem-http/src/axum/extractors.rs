@@ -1,4 +1,9 @@
-//! Runs the extractors of a handler without the handler.
+//! Runs the extractors of a `repeatable` handler before its stored success is replayed.
+//!
+//! Suppose a handler takes an extractor `Admin`, which rejects other users. An admin sends a request, and
+//! idem stores the response. Then another user of the same account sends the same request with the same key.
+//! A replay does not call the handler, so nothing would check that user's permission. The wrapper therefore
+//! runs the extractors alone, and sends their first rejection instead of the stored response.
 
 use std::{
     any::type_name,

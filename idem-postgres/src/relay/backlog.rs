@@ -1,12 +1,17 @@
 //! Keeps the cost of a long backlog of one order key linear.
 //!
-//! A claim looks for the first unpublished message of each order key. While any transaction has an old
-//! snapshot, that search walks over all published messages. So a pass lists the backlog of a busy key once,
-//! and later searches begin at the key's *floor*: the sequence number of the first message that is still in
-//! the list.
+//! Suppose 100,000 messages of one order key wait, while a long transaction, such as a backup, holds an old
+//! snapshot. Each claim of the relay searches for the key's first unpublished message. Postgres has to keep
+//! the old row versions for that snapshot, so the search walks over all messages that were published since,
+//! and each claim is slower than the last.
 //!
-//! A late commit may put a message below the floor. No listed message has to follow that message, since the
-//! listed ones were committed first. So only listed messages may be claimed with a floor.
+//! So a pass lists the waiting messages of a busy key ahead of its claims. Later searches begin at the key's
+//! *floor*: the sequence number of the first message that is still in the list.
+//!
+//! A transaction that commits after the list was read may put a message below the floor, where the search
+//! misses it. The listed messages were committed first, so they need not wait for that message. An unlisted
+//! message may have to. So if a claim with a floor returns an unlisted message, the key's messages are
+//! released, and its list is dropped.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

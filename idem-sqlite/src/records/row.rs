@@ -1,5 +1,10 @@
-//! Converts between records and rows. The start of a long recovery point is stored as *parts*, in a table of
-//! their own, so that a checkpoint need not write it again.
+//! Converts between records and rows.
+//!
+//! Suppose an operation pays 1,000 sellers, and commits its journal after each payment. The journal is the
+//! data of the record's *recovery point*. If the row held all of it, each checkpoint would write the earlier
+//! payments again. So the start of a long journal, which no longer changes, is appended as *parts* to the
+//! table `idempotency_key_part`, and the row keeps only the rest. `Stored::split` writes the parts, and
+//! `Stored::whole` joins them again.
 
 use idem_core::{
     Fingerprint, KeyId, Scope, StoredResponse,

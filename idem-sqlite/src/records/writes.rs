@@ -1,4 +1,13 @@
-//! The statements and messages of a write set, and how they run in a shared transaction or alone.
+//! Runs the statements of a `WriteSet`, and inserts its messages.
+//!
+//! A handler adds the `INSERT` of an order to its write set, and calls `complete`. Only then does the
+//! statement run, in the transaction that stores the response. To save commits, the write sets of several
+//! requests share that transaction, and so its connection. One request must not affect the next:
+//!
+//! * A statement such as a `PRAGMA` would leave a setting in the connection. Unless each statement certainly
+//!   changes only rows, the write set is not *sharable*, and gets a transaction of its own.
+//! * `last_insert_rowid()` could return the order of another request. So the id is reset before a write set
+//!   that reads it.
 
 use futures_util::TryStreamExt as _;
 use idem_core::{

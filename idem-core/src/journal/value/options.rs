@@ -1,4 +1,8 @@
-//! Counts the `Some`s in a value. JSON does not show them, so only a serializer can.
+//! Counts the `Some`s in a value, to notice a result that JSON would change.
+//!
+//! Suppose an effect returns `Some(())`. That is stored as `null`, and read back as `None`. Both have the
+//! same JSON, so only a serializer can tell them apart. `round_trip` compares the counts before and after,
+//! and returns an error if they differ.
 
 use serde::{Serialize, Serializer, ser};
 

@@ -1,7 +1,14 @@
-//! Reads a value that another release may have stored, and refuses it if this code would use only a part of it.
+//! Reads a value that another release may have stored, and returns an error if this code would ignore a part
+//! of it.
 //!
-//! A member is *ignored* if nonsense in its place changes nothing. That is not so for an alias, or for a member
-//! that is read and never written. `serde_ignored` would miss the members of flattened and tagged types.
+//! Suppose a new release adds the member `discount` to the input of a job, and queues such a job. During the
+//! deploy, a process of the old release picks it up. serde would skip `discount` in silence, and the old code
+//! would charge the full price. So `read` returns `Unread::NewMember`, and the job waits for a release that
+//! reads the member.
+//!
+//! To find such a member, `read` encodes the value again, and looks for what has not come back. That may also
+//! be an alias, or a member that is read and never written. So a member counts as *ignored* only if nonsense
+//! in its place changes nothing. `serde_ignored` would miss the members of flattened and tagged types.
 
 use std::{
     collections::{BTreeMap, HashMap},

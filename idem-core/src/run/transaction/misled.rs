@@ -1,7 +1,10 @@
 //! Keeps a run from deciding anything if a failing connection may have given its work wrong results.
 //!
-//! sqlx's driver for SQLite can fail so that a result looks empty. The failure shows only afterwards, when
-//! the work may have refused its request already.
+//! Suppose a handler looks up an order in its transaction, and sqlx's driver for SQLite fails so that the
+//! result looks empty. The handler drops the transaction and responds with 404. The failure shows only
+//! afterwards. If that 404 were stored, every retry would get it, although the order exists. So the run waits
+//! until the store confirms that the connection was sound. Otherwise the run is *misled*, and its response
+//! does not count.
 
 use std::sync::PoisonError;
 
