@@ -115,7 +115,7 @@ pub(super) enum Next<'g> {
     Query(sync::MutexGuard<'g, Query>),
     Outcome(Outcome),
     /// The time of the member is over, or the engine is draining.
-    GiveUp,
+    StopWaiting,
 }
 
 impl Member {
@@ -145,10 +145,10 @@ impl Group {
             biased;
             Ok(outcome) = member.outcome.wait_for(Option::is_some) => match &*outcome {
                 Some(outcome) => Next::Outcome(outcome.clone()),
-                None => Next::GiveUp,
+                None => Next::StopWaiting,
             },
             query = query => Next::Query(query),
-            () = admission.deadline_or_drain(member.until) => Next::GiveUp,
+            () = admission.deadline_or_drain(member.until) => Next::StopWaiting,
         }
     }
 
