@@ -39,7 +39,7 @@ pub(super) async fn claim_with_duplicates<E: Send + 'static>(
             Next::Query(query) => query,
             Next::Outcome(Outcome::Answer(answer)) => return Ok(answer),
             Next::Outcome(Outcome::TryAgain) => return Err(try_again().into()),
-            Next::GiveUp => return Ok(still_in_progress(last, span)),
+            Next::StopWaiting => return Ok(still_in_progress(last, span)),
         };
         let is_first = query.pause.is_none();
         let refusal = match unclaimed.run(Some(&mut member)).instrument(span.clone()).await {
