@@ -1,4 +1,4 @@
-//! Runs a repeatable handler in its caller's task, while other work runs in a task of its own.
+//! Runs a repeatable handler in its caller's task, whereas other work runs in a task of its own.
 //!
 //! Suppose a middleware opens a transaction, keeps it in a task-local, and commits it after the handler. In
 //! another task, the handler would not find the task-local. And if the client hung up, the handler would go

@@ -1,4 +1,7 @@
-//! What a successful claim adds to a request.
+//! Carries a key that was just claimed to `Run::new`: the claim, when it was sent, the permit and the journal.
+//!
+//! `Claimed::read` decodes the journal that earlier runs have left. If that fails, it returns the error
+//! beside the claim, because this process owns the key and still has to end the run.
 
 use std::sync::Arc;
 

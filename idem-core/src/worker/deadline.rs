@@ -1,4 +1,7 @@
-//! The limit of a pass on demand.
+//! Says when a single pass has to stop beginning new work.
+//!
+//! A host without lasting tasks calls `pass(within)`, as from a timer (`service/on_demand.rs`). That pass
+//! begins nothing once its time is over or the service is told to stop. Handlers that have started go on.
 
 use std::sync::{
     Arc,
