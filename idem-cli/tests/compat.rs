@@ -93,7 +93,7 @@ async fn exit_codes_and_json_fields_stay() {
         // Each release records more operations, which push those of earlier ones off the first page.
         run("list", "list --limit 1000");
         for (command, key, decision) in [
-            ("settle", "order-in-doubt", "--happened mail=\"found\""),
+            ("settle", "order-in-doubt", "--happened mail=\"mail_4f2a91\""),
             ("settle", "order-window-over", "--not-done charge"),
             ("answer", "refund-in-doubt", "200 --body {}"),
             ("answer", "refund-completed", "200"),
