@@ -7,6 +7,7 @@ on_both! {
     two_statuses_with_one_result_get_a_warning
     the_preview_names_the_calls_without_a_row
     a_decline_stays_in_doubt_if_a_row_of_another_try_is_left_out
+    a_paid_row_that_is_left_out_keeps_its_call_in_doubt
 }
 
 async fn a_bare_null_is_never_booked_as_text(incident: Incident) {
@@ -52,10 +53,10 @@ async fn a_decline_stays_in_doubt_if_a_row_of_another_try_is_left_out(incident: 
     let it = incident.with_earlier(["ch_1001", "ch_1002"], 3).await;
     let null = ["--happened=Failed=null", "--any-shape"];
     for header in ["key,status,id,sum", "key,status,Charge ID,sum", "key,status,Psp Reference,Merchant ID"] {
-        let file = format!("{header}\nK1,Failed,ch_1,25\nK1,Paid,ch_2,25\nK2,Failed,ch_3,25\n");
-        for choice in ["--where=status=Failed", "--ignore=Paid"] {
+        let file = format!("{header}\nK1,Failed,ch_1,25\nK1,Bezahlt,ch_2,25\nK2,Failed,ch_3,25\n");
+        for choice in ["--where=status=Failed", "--ignore=Bezahlt"] {
             let flags = [&null[..], &[choice]].concat();
-            let cause = r#"row 3: its status "paid" is left out"#;
+            let cause = r#"row 3: its status "bezahlt" is left out"#;
             assert_eq!(it.preview(&file, &flags, &[cause]).await, ["null invoice 2"], "{header} {choice}");
         }
     }
@@ -73,8 +74,36 @@ async fn a_decline_stays_in_doubt_if_a_row_of_another_try_is_left_out(incident: 
     assert_eq!(it.preview(file, &flags, &[]).await, ["true invoice 1"]);
 
     // idem cannot tell a decline with an id from a payment.
-    let file = "key,status,id\nK1,Failed,ch_1\nK1,Paid,ch_2\n";
-    let flags = [r#"--happened=Failed={"Failed":"<id>"}"#, "--any-shape", "--ignore=Paid"];
-    let warning = r#"Warning: row 3: its status "paid" is left out"#;
+    let file = "key,status,id\nK1,Failed,ch_1\nK1,Bezahlt,ch_2\n";
+    let flags = [r#"--happened=Failed={"Failed":"<id>"}"#, "--any-shape", "--ignore=Bezahlt"];
+    let warning = r#"Warning: row 3: its status "bezahlt" is left out"#;
     assert_eq!(it.preview(file, &flags, &[warning]).await, ["{Failed:ch_1} invoice 1"]);
+}
+
+async fn a_paid_row_that_is_left_out_keeps_its_call_in_doubt(incident: Incident) {
+    let it = incident.with_earlier(["ch_1001", "ch_1002"], 2).await;
+    let file = "key,status,id\nK1,Failed,ch_1\nK1,Paid,ch_1\nK2,Failed,ch_2\n";
+    let cause = r#"row 3: its status "paid" is left out, but says that the call was paid"#;
+    for (meaning, other) in [
+        ("--happened=Failed=null", "null invoice 2"),
+        (r#"--happened=Failed={"Failed":"<id>"}"#, "{Failed:ch_2} invoice 2"),
+        ("--not-done=Failed", "invoice 2 again"),
+    ] {
+        for choice in ["--ignore=Paid", "--where=status=Failed"] {
+            let flags = [meaning, "--any-shape", choice];
+            assert_eq!(it.preview(file, &flags, &[cause]).await, [other], "{meaning} {choice}");
+        }
+    }
+
+    // Each stage of a payment has a row, and one of them decides.
+    let file = "key,status,id\nK1,Received,ch_1\nK1,Authorised,ch_1\nK1,Settled,ch_1\n";
+    for (kept, left_out) in [("Authorised", "Settled"), ("Settled", "Authorised")] {
+        let flags = ["--happened", kept, "--ignore", left_out, "--ignore=Received"];
+        assert_eq!(it.preview(file, &flags, &[]).await, ["ch_1 invoice 1"]);
+    }
+
+    // The payment is another call than its refund.
+    let file = "key,status,id,Type\nK1,Paid,ch_1,Payment\nK1,Refunded,ch_2,Refund\n";
+    let flags = ["--happened=Refunded", "--where=Type=Refund"];
+    assert_eq!(it.preview(file, &flags, &[]).await, ["ch_2 invoice 1"]);
 }

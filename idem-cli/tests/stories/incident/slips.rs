@@ -236,8 +236,9 @@ async fn a_row_that_is_left_out_or_ragged_hides_nothing() {
         let flags = [&meanings[..], &[filter]].concat();
         assert_eq!(it.preview(file, &flags, &["row 3: the filter leaves it out"]).await, NONE);
     }
-    let warning = "Warning: row 3 is left out, and its call is made again: status: paid";
-    assert_eq!(it.preview(file, &[meanings[1], "--ignore=paid"], &[warning]).await, again);
+    let file = "key,status,id,Type\nK1,failed,re_5,Refund\nK1,sent,re_1,\n";
+    let warning = "Warning: row 3 is left out, and its call is made again: status: sent";
+    assert_eq!(it.preview(file, &[meanings[1], "--ignore=sent"], &[warning]).await, again);
 
     for file in [
         "key,status,sum,id,note\nK1,paid,25,50,re_1,\nK2,paid,19,99,re_2,\n",

@@ -22,6 +22,24 @@ const HELD: &str = "but it may be another try of a call whose result has no id, 
     settle it by hand";
 const DECIDED: &str = "and another row decides its call. If that other row is a decline, make sure that the status which \
     is left out does not mean a payment";
+const PAID: &str = "but says that the call was paid, and the row that would decide the call may be a decline. Give each \
+    status its meaning, or look the call up and settle it by hand";
+
+/// Providers' words for a payment. They only ever keep a call in doubt.
+const PAID_STATUSES: [&str; 12] = [
+    "approved",
+    "authorised",
+    "authorized",
+    "captured",
+    "charged",
+    "complete",
+    "completed",
+    "paid",
+    "settled",
+    "succeeded",
+    "success",
+    "successful",
+];
 
 /// Holds up each call whose decision such a row may contradict. Returns the other rows with their warnings, which
 /// matter only if their call is decided.
@@ -36,12 +54,18 @@ pub(super) fn weigh<'a>(
     for (call, row) in left_out {
         let Some(rows) = said.get_mut(&call) else { continue };
         let is_of_another_kind = columns.is_of_another_kind(row) && !columns.is_kept(row);
-        if rows.iter().any(|it| it.says == Ok(None)) {
-            if matches!(columns.meaning(row, reading), Meaning::Happened(_)) && !is_of_another_kind {
-                rows.push(Said::refused(row, DENIED));
-            } else {
-                overruled.push(LeftOutRow { call, row, is_made_again: true });
-            }
+        let is_denied = rows.iter().any(|it| it.says == Ok(None));
+        if is_denied && !is_of_another_kind && matches!(columns.meaning(row, reading), Meaning::Happened(_)) {
+            rows.push(Said::refused(row, DENIED));
+            continue;
+        }
+        let is_paid = |row: &Row| PAID_STATUSES.contains(&columns.status_of(row).as_str());
+        if !is_of_another_kind && is_paid(row) && rows.iter().any(|it| it.says.is_ok() && !is_paid(it.row)) {
+            rows.push(Said::refused(row, &remark(row, columns, PAID)));
+            continue;
+        }
+        if is_denied {
+            overruled.push(LeftOutRow { call, row, is_made_again: true });
             continue;
         }
         let ids = |row: &Row| ids_in_row(row, key, columns, reading);
