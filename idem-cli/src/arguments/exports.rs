@@ -39,7 +39,8 @@ pub(crate) struct Reconcile {
     /// Leave out the rows with this status, so that the other rows of their calls decide
     ///
     /// The preview names each such status. If another row gives the call a result without an id, as for a decline,
-    /// a row that is left out and has another id keeps the call in doubt.
+    /// a row that is left out and has another id keeps the call in doubt. So does a row with a word for a payment,
+    /// such as `Paid`, if the other row has no such word.
     #[arg(long, value_name = "STATUS")]
     pub(crate) ignore: Vec<String>,
     /// Read only the rows that have this value in this column, as in `Type=Refund`

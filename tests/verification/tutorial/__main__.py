@@ -91,7 +91,7 @@ class Reader:
         self.crate: Path = crate
         self.address: str = free_address()
         self.provider: str = free_address()
-        # As in the workspace, so that its compiled dependencies are reused.
+        # Neither debug information nor incremental builds, which shortens the build.
         self.environment: dict[str, str] = {
             "CARGO_TARGET_DIR": str(TARGET),
             "CARGO_PROFILE_DEV_DEBUG": "false",

@@ -22,8 +22,8 @@ const HELD: &str = "but it may be another try of a call whose result has no id, 
     settle it by hand";
 const DECIDED: &str = "and another row decides its call. If that other row is a decline, make sure that the status which \
     is left out does not mean a payment";
-const PAID: &str = "but says that the call was paid, and the row that would decide the call may be a decline. Give each \
-    status its meaning, or look the call up and settle it by hand";
+const PAID: &str = "but says that the call was paid, and the row that would decide the call may be a decline. If that \
+    row means a payment too, give both statuses the payment's result. Otherwise look the call up, and settle it by hand";
 
 /// Providers' words for a payment. They only ever keep a call in doubt.
 const PAID_STATUSES: [&str; 12] = [
