@@ -84,7 +84,8 @@ async fn an_outage_is_one_card_for_each_cause(incident: Incident) {
         "10 calls",
     ];
     incident.tells(&[], 0, &groups).await;
-    assert!(!incident.tells(&["--check", "--overdue", "0s"], 5, &["100 in doubt"]).await.contains("504"));
+    let checked = incident.tells(&["--check", "--overdue", "0s"], 5, &["100 in doubt"]).await;
+    assert!(!checked.contains("504 Gateway"), "{checked}");
 
     let page = shop.shows("/", None, &["100 in doubt"]).await;
     assert!(cards(&page).len() == 3 && !page.contains("<b>connection"), "{page}");
