@@ -41,6 +41,7 @@ class Node:
         self.data, self.port = data, reserve_port()
         self.login = ["-h", HOST, "-p", self.port, "-U", "postgres"]
         self.process: Process | None = None
+        self.is_cut_off: bool = False  # by a silent proxy
 
     def lock_file(self) -> list[str]:
         try:
@@ -49,6 +50,7 @@ class Node:
             return []
 
     async def start(self) -> None:
+        self.is_cut_off = False
         log = self.data.with_suffix(".log")
         self.process = await daemon(log, BIN / "postgres", "-D", self.data, "-p", self.port)
         await until("Postgres to start", lambda: "ready" in self.lock_file())
@@ -81,7 +83,7 @@ class Node:
         """Notes the most backends of one server of the service, until it is cancelled.
 
         A backend outlives its closed connection for a moment. So "lasting" counts only those that are in five
-        samples in a row.
+        samples in a row. Behind a silent proxy no connection can be closed, so those count as "cut off" instead.
         """
         query = b"""SELECT string_agg(application_name || ':' || pid, ' ')
             FROM pg_stat_activity WHERE usename = 'shop' AND application_name <> '' \\watch 0.25\n"""
@@ -95,7 +97,8 @@ class Node:
                 psql.stdin.close()
                 async for line in psql.stdout:
                     samples.append(set(line.split()))
-                    for name, backends in ("seen", samples[-1]), ("lasting", set.intersection(*samples)):
+                    kind = "cut off" if self.is_cut_off else "lasting"
+                    for name, backends in ("seen", samples[-1]), (kind, set.intersection(*samples)):
                         servers = Counter(backend.split(b":")[0] for backend in backends)
                         most[name] = max([most[name], *servers.values()])
             finally:

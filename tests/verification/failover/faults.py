@@ -38,6 +38,7 @@ class Faults:
         """No packet tells the service that its connections are dead."""
         if self.cluster.has_proxy:
             self.cluster.front.silence()
+            self.cluster.primary.is_cut_off = True
         else:
             await self.freeze()
 

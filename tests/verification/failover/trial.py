@@ -16,6 +16,8 @@ CLIENTS = 16
 MIX = ("charges", "once", "once")
 PROBE_EVERY = 0.5
 GOOD_PROBES = 3
+# The short-lived connections that the store may open beside its pool, as docs/guides/postgres.md promises.
+BESIDE_POOL: int = 3
 # One cluster under load keeps two cores busy. More would only slow down those that recover meanwhile.
 LOADING = asyncio.Semaphore(max(1, (os.cpu_count() or 1) // 2))
 
@@ -33,8 +35,10 @@ class Trial:
 
     def violations(self) -> list[str]:
         found = self.errors + self.audit.violations()
-        if self.backends["lasting"] > self.service.pool:
-            found.append(f"{self.backends['lasting']} backends from a pool of {self.service.pool}")
+        pool = self.service.pool
+        for kind, limit in ("lasting", pool), ("cut off", pool + BESIDE_POOL):
+            if self.backends[kind] > limit:
+                found.append(f"{self.backends[kind]} {kind} backends from a pool of {pool}")
         return found
 
     async def run(self, program: Path) -> None:
