@@ -73,8 +73,8 @@ def report(name: str, trials: list[Trial]) -> None:
     print(f"\n{name}: {promotions} promotions, {len(routes) - deliveries} operations, {deliveries} events")
     for finding in *NEVER, *LOSSES, "in doubt":
         print(f"  {finding:28}{sum(len(trial.audit.found[finding]) for trial in trials):6}")
-    seen, lasting = (max(trial.backends[kind] for trial in trials) for kind in ("seen", "lasting"))
-    print(f"  most backends from a pool of {trials[0].service.pool}: {seen}, and {lasting} for a second")
+    seen, lasting, cut_off = (max(trial.backends[kind] for trial in trials) for kind in ("seen", "lasting", "cut off"))
+    print(f"  most backends from a pool of {trials[0].service.pool}: {seen}, {lasting} for a second, {cut_off} cut off")
     times: dict[str, list[float]] = defaultdict(list)
     for trial in trials:
         for fault, seconds in trial.recoveries:

@@ -83,7 +83,7 @@ class Node:
         """Notes the most backends of one server of the service, until it is cancelled.
 
         A backend outlives its closed connection for a moment. So "lasting" counts only those that are in five
-        samples in a row. Behind a silent proxy no connection can be closed, so those count as "cut off" instead.
+        samples in a row. A silent proxy passes on no close, so behind one the same count is noted as "cut off".
         """
         query = b"""SELECT string_agg(application_name || ':' || pid, ' ')
             FROM pg_stat_activity WHERE usename = 'shop' AND application_name <> '' \\watch 0.25\n"""

@@ -16,7 +16,7 @@ CLIENTS = 16
 MIX = ("charges", "once", "once")
 PROBE_EVERY = 0.5
 GOOD_PROBES = 3
-# The short-lived connections that the store may open beside its pool, as docs/guides/postgres.md promises.
+# The connections that the store may open beside its pool for its own checks, as docs/guides/postgres.md promises.
 BESIDE_POOL: int = 3
 # One cluster under load keeps two cores busy. More would only slow down those that recover meanwhile.
 LOADING = asyncio.Semaphore(max(1, (os.cpu_count() or 1) // 2))
